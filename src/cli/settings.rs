@@ -241,6 +241,11 @@ impl Settings {
         Ok(())
     }
 
+    /// The table of its command.
+    pub(crate) fn table(&self) -> &'static Table {
+        self.table
+    }
+
     /// True if the setting was given by any source.
     pub(crate) fn given(&self, name: &str) -> bool {
         self.values.contains_key(name)

@@ -1,76 +1,125 @@
-//! `--kubelet-arg` settings outside the kubelet's own `Config`: its port's settings, and those to reject.
+//! `--kubelet-arg` and the kubelet's configuration files: what goes to its `Config`, its port's settings, and
+//! what to reject.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use skiff_apimachinery::document::Node;
-use skiff_apimachinery::{limits, text, yaml};
-use skiff_kubelet::FlagEffect;
+use skiff_kubelet::{Config, ConfigError, ConfigFiles, FileError, FileSetting, FlagEffect};
 use skiff_kubelet_server::Transport;
 
 use super::tables::KUBELET;
 use super::{Arg, ArgError, TlsArgs};
-use crate::cli::{Settings, value};
+use crate::cli::Settings;
 
-/// The fields of a KubeletConfiguration that protect a node. The file is not applied, so it must have none.
-const SAFETY_FIELDS: [&str; 15] = [
-    "clientCAFile",
-    "enableDebuggingHandlers",
-    "enableServer",
-    "enableSystemLogHandler",
-    "imagePullCredentialsVerificationPolicy",
-    "podPidsLimit",
-    "protectKernelDefaults",
-    "seccompDefault",
-    "streamingConnectionIdleTimeout",
-    "tlsCertFile",
-    "tlsCipherSuites",
-    "tlsCurvePreferences",
-    "tlsMinVersion",
-    "tlsPrivateKeyFile",
-    "userNamespaces",
-];
+/// Below the agent's directory.
+const DROP_INS: &str = "etc/kubelet.conf.d";
 /// The longest timeout; upstream's `0` for none is this too.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// A setting of the kubelet that keeps the node from starting.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KubeletArgsError {
+    #[error(transparent)]
+    Arg(#[from] ArgError),
+    #[error("--kubelet-arg: {0}")]
+    Value(#[from] ConfigError),
+    #[error("the kubelet's configuration {0}")]
+    File(#[from] FileError),
+    #[error("{place}: {problem}")]
+    Field { place: String, problem: String },
+}
+
+impl KubeletArgsError {
+    /// The same for a field of a file, where the user has written no flag.
+    fn at(self, place: String) -> KubeletArgsError {
+        let problem = match self {
+            Self::Arg(ArgError::Refused { why, .. }) => format!("refused: {why}"),
+            Self::Arg(ArgError::Invalid { problem, .. }) => problem,
+            Self::Value(ConfigError::Value { value, expected, .. }) => format!("{value:?} is not {expected}"),
+            Self::Value(error) => error.to_string(),
+            error => return error,
+        };
+        Self::Field { place, problem }
+    }
+}
 
 /// The arguments of a kubelet.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KubeletArgs {
+    /// Those that its `Config` takes.
+    flags: Vec<String>,
     tls: TlsArgs,
     streaming_idle_timeout: Option<Duration>,
+    pub(crate) protect_kernel_defaults: Option<bool>,
 }
 
 impl KubeletArgs {
-    /// Reads them; those without effect are added to `warnings`.
+    /// Reads the files and then the flags; settings without effect are added to `warnings`. It blocks.
     ///
     /// # Errors
     /// The first that is refused or has a bad value.
-    pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<KubeletArgs, ArgError> {
-        let mut args = KubeletArgs::default();
-        let mut config = skiff_kubelet::Config::new(String::new(), Vec::new());
-        for text in settings.strings("kubelet-arg") {
-            if !matches!(config.set_flag(&text), Ok(FlagEffect::Ignored(_))) {
-                continue;
+    pub(crate) fn read(
+        settings: &Settings,
+        agent_dir: &Path,
+        warnings: &mut Vec<String>,
+    ) -> Result<KubeletArgs, KubeletArgsError> {
+        let (mut args, given) = (KubeletArgs::default(), KUBELET.args(settings));
+        let last = |name: &str| given.iter().rfind(|arg| arg.name == name);
+        let path = |name| last(name).filter(|arg| !arg.value.is_empty()).map(|arg| Path::new(&arg.value));
+        let files = ConfigFiles::read(&agent_dir.join(DROP_INS), path("config"), path("config-dir"))?;
+        for file in files.skipped {
+            warnings.push(format!("{} has no effect: a drop-in's name must end in .conf", file.display()));
+        }
+        for FileSetting { file, field, flag, .. } in files.settings {
+            let (place, mut ignored) = (format!("{}: {field}", file.display()), Vec::new());
+            if let Some(flag) = &flag {
+                let name = Arg::parse("kubelet-arg", flag).name;
+                // A flag replaces its field, but feature gates add up.
+                if last(&name).is_none() || name == "feature-gates" {
+                    args.take(flag, &mut ignored).map_err(|error| error.at(place.clone()))?;
+                }
             }
-            let arg = Arg::parse("kubelet-arg", &text);
-            match arg.name.as_str() {
-                "protect-kernel-defaults" if text.contains(&arg.name) => {}
-                "streaming-connection-idle-timeout" => {
-                    let timeout = value::duration(&arg.value).map_err(|problem| arg.invalid(problem))?;
-                    let timeout =
-                        if timeout.is_zero() { MAX_IDLE_TIMEOUT } else { timeout.min(MAX_IDLE_TIMEOUT) };
-                    args.streaming_idle_timeout = Some(timeout);
-                }
-                _ if args.tls.take(&arg)? => {}
-                name => {
-                    if name == "config" || name == "config-dir" {
-                        check_config_files(&arg)?;
-                    }
-                    KUBELET.ignore(&arg, warnings)?;
-                }
+            if flag.is_none() || !ignored.is_empty() {
+                warnings.push(format!("{place} has no effect: Skiff does not support it"));
             }
         }
+        for text in settings.strings("kubelet-arg") {
+            args.take(&text, warnings)?;
+        }
         Ok(args)
+    }
+
+    fn take(&mut self, text: &str, warnings: &mut Vec<String>) -> Result<(), KubeletArgsError> {
+        if Config::new(String::new(), Vec::new()).set_flag(text)? == FlagEffect::Applied {
+            self.flags.push(text.to_owned());
+            return Ok(());
+        }
+        let arg = Arg::parse("kubelet-arg", text);
+        match arg.name.as_str() {
+            "config" | "config-dir" => {}
+            "protect-kernel-defaults" => self.protect_kernel_defaults = Some(arg.bool()?),
+            "streaming-connection-idle-timeout" => {
+                let timeout = arg.duration()?.min(MAX_IDLE_TIMEOUT);
+                self.streaming_idle_timeout =
+                    Some(if timeout.is_zero() { MAX_IDLE_TIMEOUT } else { timeout });
+            }
+            _ if self.tls.take(&arg)? => {}
+            _ => KUBELET.ignore(&arg, warnings)?,
+        }
+        Ok(())
+    }
+
+    /// Overrides a configuration, and validates the result.
+    pub(crate) fn apply(&self, config: &mut Config) -> Result<(), KubeletArgsError> {
+        for flag in &self.flags {
+            config.set_flag(flag)?;
+        }
+        Ok(config.validate()?)
+    }
+
+    /// Whether a flag of the kubelet's `Config`, or its field, is given.
+    pub(crate) fn sets(&self, name: &str) -> bool {
+        self.flags.iter().any(|flag| Arg::parse("kubelet-arg", flag).name == name)
     }
 
     /// The settings of the kubelet's port.
@@ -83,43 +132,4 @@ impl KubeletArgs {
         }
         transport
     }
-}
-
-/// The first key at any depth that is a safety setting.
-fn safety_field(node: &Node) -> Option<&str> {
-    match node {
-        Node::Object(fields) => fields.iter().find_map(|(key, value)| {
-            if SAFETY_FIELDS.contains(&key.as_str()) { Some(key.as_str()) } else { safety_field(value) }
-        }),
-        Node::List(items) => items.iter().find_map(safety_field),
-        _ => None,
-    }
-}
-
-/// Refuses a KubeletConfiguration, or a directory of drop-ins, that holds a safety setting.
-fn check_config_files(arg: &Arg) -> Result<(), ArgError> {
-    let unreadable =
-        |path: &Path, error: &dyn std::fmt::Display| arg.invalid(format!("{}: {error}", path.display()));
-    let path = Path::new(&arg.value);
-    let files: Vec<PathBuf> = match std::fs::read_dir(path) {
-        Ok(entries) => {
-            let paths = entries.flatten().map(|entry| entry.path());
-            paths.filter(|path| path.extension().is_some_and(|ending| ending == "conf")).collect()
-        }
-        Err(_) => vec![path.to_owned()],
-    };
-    for file in files {
-        let text = match text::read(&file, limits::BYTES) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-            read => read.map_err(|error| unreadable(&file, &error))?,
-        };
-        let documents = yaml::parse_all(&text).map_err(|error| unreadable(&file, &error))?;
-        if let Some(field) = documents.iter().find_map(|(document, _)| safety_field(document)) {
-            let file = file.display();
-            return Err(arg.refused(format!(
-                "{file} sets {field}, but the file is not applied; use the kubelet flag instead"
-            )));
-        }
-    }
-    Ok(())
 }

@@ -45,7 +45,7 @@ mod volumes;
 mod worker;
 
 pub use adoption::{AdoptionError, adopt_root};
-pub use config::{Config, ConfigError, FlagEffect, Signal, Threshold};
+pub use config::{Config, ConfigError, ConfigFiles, FileError, FileSetting, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use kubelet::{Kubelet, check_root};
 pub use network::{NetworkHook, Start};

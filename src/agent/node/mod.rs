@@ -13,6 +13,7 @@ mod network;
 mod options;
 mod policy;
 mod preflight;
+mod redacted;
 mod retry;
 mod run;
 

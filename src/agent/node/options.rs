@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ipnet::IpNet;
-use skiff_agent::ClusterSettings;
 use skiff_agent::join::Node;
+use skiff_agent::{ClusterSettings, NodeSettings};
 use skiff_cgroups::Driver;
 use skiff_control_plane::layout::Layout;
 use skiff_kubelet_server::Transport;
@@ -16,13 +16,17 @@ use skiff_kubelet_server::Transport;
 use super::network::ManagedDns;
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
-use crate::component_args::{ArgError, KubeletArgs, proxy_options};
+use crate::component_args::{KubeletArgs, KubeletArgsError, proxy_options};
 use crate::server::config::addresses;
 use crate::takeover;
 
 /// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
 /// it.
 const NODE_DIR: &str = "/etc/skiff/node";
+/// K3s allows them for the pods of its load balancer, and VPN charts have come to rely on that.
+const FORWARDING_SYSCTLS: [&str; 2] = ["net.ipv4.ip_forward", "net.ipv6.conf.all.forwarding"];
+const CREDENTIAL_PROVIDER: [&str; 2] =
+    ["image-credential-provider-config", "image-credential-provider-bin-dir"];
 
 /// The directories and flags of a node.
 pub(crate) struct Options {
@@ -34,7 +38,7 @@ pub(crate) struct Options {
     pub(super) finished_takeover: PathBuf,
     /// The kubelet's listen address.
     pub(super) listen: SocketAddr,
-    kubelet_args: Result<KubeletArgs, ArgError>,
+    kubelet_args: Result<KubeletArgs, KubeletArgsError>,
     pub(super) settings: Settings,
     /// Held here since these last as long as the process.
     pub(super) dns: ManagedDns,
@@ -69,11 +73,16 @@ impl Options {
         let node_dir = if data_dir == Path::new(default) { NODE_DIR.into() } else { data_dir.join("node") };
         let mut kubelet = skiff_kubelet::Config::new(String::new(), Vec::new());
         kubelet.address = settings.text("bind-address").parse().unwrap_or(kubelet.address);
-        for argument in settings.strings("kubelet-arg") {
+        let kubelet_args = KubeletArgs::read(settings, &data_dir.join("agent"), warnings);
+        if let Ok(args) = &kubelet_args {
             // A bad value is reported when the node starts.
-            let _ = kubelet.set_flag(&argument);
+            let _ = args.apply(&mut kubelet);
         }
-        let kubelet_args = KubeletArgs::read(settings, warnings);
+        for flag in CREDENTIAL_PROVIDER {
+            if settings.given(flag) && !Path::new(settings.text(flag)).exists() {
+                warnings.push(format!("--{flag} has no effect: {} does not exist", settings.text(flag)));
+            }
+        }
         let listen = SocketAddr::new(kubelet.address, kubelet.port);
         Options {
             dir: data_dir.join("agent"),
@@ -96,7 +105,9 @@ impl Options {
     /// # Errors
     /// A flag is invalid; the message names it.
     pub(super) fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
-        let kubelet = self.kubelet(node, cluster)?;
+        let args = self.kubelet_args.as_ref().map_err(ToString::to_string)?;
+        let mut kubelet = self.kubelet(node, cluster)?;
+        args.apply(&mut kubelet).map_err(|error| error.to_string())?;
         proxy_options(&self.settings, &mut Vec::new()).map_err(|error| error.to_string())?;
         let socket = |flag: &str| {
             let socket = self.given(flag).map(|endpoint| skiff_cri::socket_path(&endpoint));
@@ -115,12 +126,14 @@ impl Options {
         containerd.systemd_cgroup = kubelet.cgroup_driver.map(|driver| driver == Driver::Systemd);
         Ok(Config {
             kubelet,
-            transport: self.kubelet_args.as_ref().map_err(ToString::to_string)?.transport(),
+            transport: args.transport(),
             containerd,
             runtime_socket: socket("container-runtime-endpoint")?,
             image_socket: socket("image-service-endpoint")?,
             network,
-            protect_kernel_defaults: self.protects_kernel_defaults()?,
+            protect_kernel_defaults: args
+                .protect_kernel_defaults
+                .unwrap_or(self.settings.bool("protect-kernel-defaults")),
         })
     }
 
@@ -145,11 +158,26 @@ impl Options {
         for taint in self.items("node-taint") {
             config.add_taint(&taint).map_err(|error| format!("--node-taint: {error}"))?;
         }
-        for argument in settings.strings("kubelet-arg") {
-            config.set_flag(&argument).map_err(|error| format!("--kubelet-arg: {error}"))?;
+        let [providers, bin_dir] = CREDENTIAL_PROVIDER.map(|flag| PathBuf::from(settings.text(flag)));
+        if providers.exists() && bin_dir.is_dir() {
+            config.image_credential_provider_config = Some(providers);
+            config.image_credential_provider_bin_dir = Some(bin_dir);
         }
-        config.validate().map_err(|error| format!("--kubelet-arg: {error}"))?;
+        config.node_args = super::redacted::command_line(settings);
         Ok(config)
+    }
+
+    /// Sets the kubelet's defaults that depend on which components the servers run.
+    pub(super) fn apply_components(&self, kubelet: &mut skiff_kubelet::Config, cluster: &NodeSettings) {
+        let (disabled, cloud_disabled) =
+            (&cluster.network.disable, &cluster.network.disable_cloud_controller);
+        // Not while it is unknown: a providerID cannot be changed.
+        kubelet.embedded_cloud_provider =
+            !cloud_disabled.is_empty() && value::bool(cloud_disabled) == Ok(false);
+        let is_given = self.kubelet_args.as_ref().is_ok_and(|args| args.sets("allowed-unsafe-sysctls"));
+        if !is_given && !value::list(disabled).iter().any(|name| name == "servicelb") {
+            kubelet.allowed_unsafe_sysctls = FORWARDING_SYSCTLS.map(str::to_owned).into();
+        }
     }
 
     fn containerd(&self, cluster: &ClusterSettings) -> skiff_containerd::Config {
@@ -172,19 +200,6 @@ impl Options {
         config
     }
 
-    /// The flag of that name, or the kubelet's, which wins.
-    fn protects_kernel_defaults(&self) -> Result<bool, String> {
-        let arguments = self.settings.strings("kubelet-arg");
-        let mut values =
-            arguments.iter().filter_map(|text| text.trim_start_matches('-').strip_prefix(PROTECT));
-        match values.next_back() {
-            None => Ok(self.settings.bool(PROTECT)),
-            Some("") => Ok(true),
-            Some(text) => value::bool(text.trim_start_matches('='))
-                .map_err(|problem| format!("--kubelet-arg: {PROTECT}: {problem}")),
-        }
-    }
-
     /// The static pod directory, unless a kubelet flag overrides it.
     pub(super) fn static_pod_dir(&self) -> PathBuf {
         self.dir.join("pod-manifests")
@@ -200,9 +215,6 @@ impl Options {
         self.settings.strings(flag).iter().flat_map(|text| value::list(text)).collect()
     }
 }
-
-/// A flag of ours and of upstream's kubelet, which is checked before the kubelet starts.
-const PROTECT: &str = "protect-kernel-defaults";
 
 /// A list among the cluster's settings.
 pub(super) fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
@@ -309,6 +321,62 @@ mod tests {
             let error = config(&options(&AGENT, line).0, &cluster()).err().expect(line);
             assert!(error.starts_with(line.split('=').next().unwrap()), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn a_configuration_file_ranks_between_skiffs_flags_and_the_kubelets() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().display();
+        let read = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            options(&AGENT, &format!("--resolv-conf=/r --kubelet-arg=max-pods=7 --kubelet-arg=config={path}"))
+        };
+        let (given, warnings) = read(
+            "{maxPods: 9, port: 10260, resolvConf: /own, tlsMinVersion: VersionTLS13, protectKernelDefaults: true, \
+             cpuManagerPolicy: static, staticPodURL: hunter2}",
+        );
+        let Config { kubelet, transport, protect_kernel_defaults, .. } = config(&given, &cluster()).unwrap();
+        assert_eq!(
+            (kubelet.max_pods, given.listen.port(), kubelet.resolv_conf),
+            (7, 10260, Some("/own".into()))
+        );
+        assert!(protect_kernel_defaults && transport.tls_versions.len() == 1);
+        let warning = |field| format!("{path}: {field} has no effect: Skiff does not support it");
+        assert_eq!(warnings, ["cpuManagerPolicy", "staticPodURL"].map(warning));
+        for (text, expected) in [
+            ("podPidsLimit: few", "podPidsLimit: \"few\" is not a number"),
+            ("enableSystemLogHandler: false", "enableSystemLogHandler: refused"),
+            ("tlsCertFile: /own.crt", "tlsCertFile: refused"),
+        ] {
+            let error = config(&read(text).0, &cluster()).err().expect(text);
+            assert!(error.starts_with(&format!("{path}: {expected}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_servers_components_decide_on_sysctls_and_the_cloud_provider() {
+        for (line, disable, cloud_disabled, expected) in [
+            ("", "traefik", "false", (2, true)),
+            ("", "servicelb", "true", (0, false)),
+            ("--kubelet-arg=allowed-unsafe-sysctls=", "", "", (0, false)),
+        ] {
+            let (options, _) = options(&AGENT, line);
+            let mut settings = NodeSettings { cluster: cluster(), network: Default::default() };
+            settings.network.disable = disable.to_owned();
+            settings.network.disable_cloud_controller = cloud_disabled.to_owned();
+            let mut kubelet = config(&options, &cluster()).unwrap().kubelet;
+            options.apply_components(&mut kubelet, &settings);
+            assert_eq!((kubelet.allowed_unsafe_sysctls.len(), kubelet.embedded_cloud_provider), expected);
+        }
+    }
+
+    #[test]
+    fn the_nodes_annotation_has_no_secret() {
+        let line = "--token=hunter2 --datastore-endpoint=mysql://u:hunter2@h --server=https://u:hunter2@h \
+            --etcd-s3-secret-key=hunter2 --kube-apiserver-arg=x=hunter2 --disable=traefik";
+        let args = config(&options(&SERVER, line).0, &cluster()).unwrap().kubelet.node_args.join(" ");
+        assert!(args.starts_with("server --") && !args.contains("hunter2"), "{args}");
+        assert!(args.contains("--disable traefik") && args.contains("--token ********"), "{args}");
     }
 
     #[test]

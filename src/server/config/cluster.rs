@@ -91,6 +91,7 @@ pub(super) fn cluster_settings(settings: &Settings) -> NodeSettings {
     network.flannel_external_ip = text("flannel-external-ip");
     network.egress_selector_mode = text("egress-selector-mode");
     network.disable = text("disable");
+    network.disable_cloud_controller = text("disable-cloud-controller");
     network.disable_kube_proxy = text("disable-kube-proxy");
     network.disable_network_policy = text("disable-network-policy");
     let cluster = ClusterSettings {

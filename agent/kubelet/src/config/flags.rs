@@ -10,12 +10,25 @@ use skiff_kube::core::Taint;
 use skiff_kube::jiff::SignedDuration;
 use skiff_kube::{Quantity, ResourceList, quantity};
 
-use super::{Config, Signal, Threshold};
+use super::{Config, PARALLEL_IMAGE_PULLS, Signal, Threshold};
 use crate::admission::sysctl;
 use crate::names::{is_label_key, is_label_value};
 
 /// The longest period that a flag may name.
 const MAX_PERIOD: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// Feature gates that set-ups name, and that are always on.
+const ENABLED_GATES: [&str; 9] = [
+    "GracefulNodeShutdown",
+    "GracefulNodeShutdownBasedOnPodPriority",
+    "ImageMaximumGCAge",
+    "ImageVolume",
+    "InPlacePodVerticalScaling",
+    "KubeletCrashLoopBackOffMax",
+    "NodeSwap",
+    "SidecarContainers",
+    "UserNamespacesSupport",
+];
 
 /// What came of a flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,11 +140,26 @@ impl Given<'_> {
         })
     }
 
+    /// As upstream, `containerfs` has the thresholds of the filesystem that it is on, whatever is given.
+    fn by_signal<T>(
+        &self,
+        expected: &'static str,
+        sign: char,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<BTreeMap<Signal, T>, ConfigError> {
+        let entries = self.items().filter(|item| !item.starts_with("containerfs.")).map(|item| {
+            let (signal, value) = item.split_once(sign)?;
+            Some((Signal::parse(signal.trim())?, parse(value.trim())?))
+        });
+        self.read(expected, |_| entries.collect())
+    }
+
     fn thresholds(&self) -> Result<BTreeMap<Signal, Threshold>, ConfigError> {
-        self.list("a list such as memory.available<100Mi,nodefs.available<10%", |item| {
-            let (signal, threshold) = item.split_once('<')?;
-            Some((Signal::parse(signal.trim())?, Threshold::parse(threshold.trim())?))
-        })
+        self.by_signal("a list such as memory.available<100Mi,nodefs.available<10%", '<', Threshold::parse)
+    }
+
+    fn enables_known_gates(&self) -> bool {
+        self.items().all(|item| item.strip_suffix("=true").is_some_and(|gate| ENABLED_GATES.contains(&gate)))
     }
 }
 
@@ -151,7 +179,17 @@ impl Config {
             "port" => self.port = given.number("a port", |port| *port > 0)?,
             "node-labels" => given.items().try_for_each(|label| self.add_label(label))?,
             "register-with-taints" => given.items().try_for_each(|taint| self.add_taint(taint))?,
-            "provider-id" => self.provider_id = Some(value.to_owned()),
+            "provider-id" => self.provider_id = (!value.is_empty()).then(|| value.to_owned()),
+            "cloud-provider" if matches!(value, "" | "external") => {
+                self.external_cloud_provider = !value.is_empty()
+            }
+            "node-ip" => {
+                self.provided_node_ips = Some(given.list("a list of IP addresses", |item| item.parse().ok())?)
+            }
+            "healthz-bind-address" => {
+                self.healthz.set_ip(given.read("an IP address", |text| text.parse().ok())?)
+            }
+            "healthz-port" => self.healthz.set_port(given.number("a port, or 0", |_| true)?),
             "cluster-dns" => {
                 self.cluster_dns = given.list("a list of IP addresses", |item| item.parse().ok())?
             }
@@ -181,6 +219,21 @@ impl Config {
             "max-pods" => {
                 self.max_pods = given.number("a number from 1 to 10000", |n| (1..=10_000).contains(n))?
             }
+            "pods-per-core" => self.pods_per_core = given.number("a number", |_| true)?,
+            "fail-swap-on" => self.fail_swap_on = given.bool()?,
+            "swap-behavior" => {
+                self.limited_swap = given.read("NoSwap or LimitedSwap", |text| match text {
+                    "NoSwap" => Some(false),
+                    "LimitedSwap" => Some(true),
+                    _ => None,
+                })?;
+            }
+            "single-process-oom-kill" => self.single_process_oom_kill = given.bool()?,
+            "max-container-restart-period" => {
+                self.max_container_restart_period = given.read("a duration from 1s to 5m", |text| {
+                    duration(text).filter(|period| (1..=300).contains(&period.as_secs()))
+                })?;
+            }
             "pod-max-pids" => {
                 self.pod_max_pids = Some(given.number("a number", |_| true)?).filter(|n| *n > 0)
             }
@@ -195,15 +248,31 @@ impl Config {
             "image-gc-high-threshold" => self.image_gc_high_threshold = given.percent()?,
             "image-gc-low-threshold" => self.image_gc_low_threshold = given.percent()?,
             "minimum-image-ttl-duration" => self.minimum_image_ttl = given.duration()?,
-            "serialize-image-pulls" => self.max_parallel_image_pulls = if given.bool()? { 1 } else { 4 },
+            "image-maximum-gc-age" => {
+                self.image_maximum_gc_age = Some(given.duration()?).filter(|age| !age.is_zero())
+            }
+            "serialize-image-pulls" => {
+                self.max_parallel_image_pulls = match (given.bool()?, self.parallel_pulls_given) {
+                    (true, _) => 1,
+                    (false, given) => given.unwrap_or(PARALLEL_IMAGE_PULLS),
+                }
+            }
+            "max-parallel-image-pulls" => {
+                self.max_parallel_image_pulls =
+                    given.number("a number from 1 to 10000", |n| (1..=10_000).contains(n))?;
+                self.parallel_pulls_given = Some(self.max_parallel_image_pulls);
+            }
+            "image-credential-provider-config" => self.image_credential_provider_config = given.path(),
+            "image-credential-provider-bin-dir" => self.image_credential_provider_bin_dir = given.path(),
             "eviction-hard" => self.eviction_hard = given.thresholds()?,
             "eviction-soft" => self.eviction_soft = given.thresholds()?,
             "eviction-soft-grace-period" => {
                 self.eviction_soft_grace_period =
-                    given.list("a list such as memory.available=1m", |item| {
-                        let (signal, period) = item.split_once('=')?;
-                        Some((Signal::parse(signal)?, duration(period)?))
-                    })?;
+                    given.by_signal("a list such as memory.available=1m", '=', duration)?;
+            }
+            "eviction-minimum-reclaim" => {
+                self.eviction_minimum_reclaim =
+                    given.by_signal("a list such as nodefs.available=1Gi", '=', Threshold::parse)?
             }
             "eviction-max-pod-grace-period" => {
                 self.eviction_max_pod_grace_period = given.number("a number", |_| true)?
@@ -212,8 +281,27 @@ impl Config {
                 self.eviction_pressure_transition_period = given.duration()?
             }
             "node-status-update-frequency" => self.node_status_update_frequency = given.interval()?,
+            "node-status-report-frequency" => self.node_status_report_frequency = given.interval()?,
+            "node-status-max-images" => {
+                self.node_status_max_images = given.number("-1 or more", |n| *n >= -1)?
+            }
+            "shutdown-grace-period" => self.shutdown_grace_period = given.duration()?,
+            "shutdown-grace-period-critical-pods" => {
+                self.shutdown_grace_period_critical_pods = given.duration()?
+            }
+            "shutdown-grace-period-by-pod-priority" => {
+                self.shutdown_grace_period_by_pod_priority =
+                    given.list("a list such as 0=30s,1000=10s", |item| {
+                        let (priority, period) = item.split_once('=')?;
+                        Some((priority.parse::<i32>().ok()?, duration(period)?))
+                    })?;
+            }
             // These ask for what is always so.
-            "fail-swap-on" | "anonymous-auth" if !given.bool()? => {}
+            "feature-gates" if given.enables_known_gates() => {}
+            "cgroups-per-qos" | "register-node" if given.bool() == Ok(true) => {}
+            "cpu-manager-policy" | "topology-manager-policy" if value == "none" => {}
+            "enforce-node-allocatable" if value == "pods" => {}
+            "anonymous-auth" if !given.bool()? => {}
             "read-only-port" if value == "0" => {}
             "authorization-mode" if value == "Webhook" => {}
             _ => return Ok(FlagEffect::Ignored(flag.to_owned())),

@@ -1,5 +1,6 @@
 //! Eviction signals and thresholds. Upstream: `pkg/kubelet/eviction/api`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use skiff_kube::{Quantity, quantity};
@@ -74,6 +75,11 @@ impl Threshold {
             Threshold::Percent(percent) => (capacity as f64 * percent / 100.0) as u64,
         }
     }
+}
+
+/// As a KubeletConfiguration spells them.
+pub(super) fn by_name(all: &BTreeMap<Signal, Threshold>) -> BTreeMap<&'static str, String> {
+    all.iter().map(|(signal, threshold)| (signal.name(), threshold.to_string())).collect()
 }
 
 impl fmt::Display for Threshold {
