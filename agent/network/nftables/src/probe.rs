@@ -14,10 +14,10 @@ use crate::command::TIMEOUT;
 const BASELINE: &str = "add table ip skiff-probe
 add map ip skiff-probe services { type ipv4_addr . inet_proto . inet_service : verdict; }
 add set ip skiff-probe clients { type ipv4_addr; flags dynamic,timeout; }
-add chain ip skiff-probe rules
-add rule ip skiff-probe rules fib daddr type local ip daddr . meta l4proto . th dport vmap @services
-add rule ip skiff-probe rules numgen random mod 2 0 update @clients { ip saddr timeout 1s }
-add rule ip skiff-probe rules ct status dnat masquerade fully-random
+add chain ip skiff-probe trial
+add rule ip skiff-probe trial fib daddr type local ip daddr . meta l4proto . th dport vmap @services
+add rule ip skiff-probe trial numgen random mod 2 0 update @clients { ip saddr timeout 1s }
+add rule ip skiff-probe trial ct status dnat masquerade fully-random
 ";
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
 use skiff_nftables::Family;
+use tokio::sync::watch;
 
 /// What the proxy knows of its node and its cluster.
 #[derive(Clone, Debug, Default)]
@@ -21,10 +23,16 @@ pub struct Config {
     pub service_cidrs: Vec<IpNet>,
     /// Addresses that the node answers at itself. They are never translated, rejected or dropped.
     pub exempt: Vec<IpAddr>,
-    /// TCP ports of nodes' addresses that no Service may take.
+    /// TCP ports of nodes' addresses that no node port or external IP may take, even while nothing listens there.
     pub reserved_ports: BTreeSet<u16>,
     /// kube-proxy's flags.
     pub options: Options,
+    /// The port at which an API server on this host, if there is one, listens on all addresses.
+    pub apiserver_port: Option<u16>,
+    /// Where the proxy records which Service is served at each port.
+    pub checkpoint_dir: Option<PathBuf>,
+    /// Set by the proxy while no Service can be programmed: the cause.
+    pub failure: watch::Sender<Option<String>>,
 }
 
 /// The flags of kube-proxy that are honoured.
@@ -37,7 +45,8 @@ pub struct Options {
     pub metrics_address: Option<SocketAddr>,
     /// `nodeport-addresses`.
     pub nodeport_addresses: NodePortAddresses,
-    /// `iptables-localhost-nodeports`: whether 127.0.0.0/8 has node ports. It needs `route_localnet`.
+    /// `iptables-localhost-nodeports`: whether 127.0.0.0/8 has node ports, and 127.0.0.1 those of load balancers. It
+    /// needs `route_localnet`.
     pub localhost_nodeports: bool,
     /// `masquerade-all`.
     pub masquerade_all: bool,
@@ -60,7 +69,7 @@ pub enum NodePortAddresses {
     Within(Vec<IpNet>),
 }
 
-/// The conntrack sysctls. Zero and false leave the kernel's values, as K3s does.
+/// The conntrack sysctls. Zero and false leave the kernel's values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conntrack {
@@ -86,10 +95,16 @@ impl Default for Options {
             healthz_address: Some((Ipv4Addr::LOCALHOST, Options::HEALTHZ_PORT).into()),
             metrics_address: Some((Ipv4Addr::LOCALHOST, Options::METRICS_PORT).into()),
             nodeport_addresses: NodePortAddresses::All,
-            localhost_nodeports: false,
+            localhost_nodeports: true,
             masquerade_all: false,
             cluster_cidrs: None,
-            conntrack: Conntrack { min: 131_072, ..Conntrack::default() },
+            conntrack: Conntrack {
+                max_per_core: 32_768,
+                min: 131_072,
+                tcp_established: Duration::from_secs(86_400),
+                tcp_close_wait: Duration::from_secs(3600),
+                ..Conntrack::default()
+            },
         }
     }
 }
@@ -129,7 +144,7 @@ impl Config {
         cidrs.is_empty() || cidrs.iter().any(|cidr| cidr.contains(&address))
     }
 
-    /// Whether the loopback addresses of a family have node ports. The kernel cannot route `::1`.
+    /// Whether Services are served on the loopback addresses of a family. The kernel cannot route `::1`.
     pub(crate) fn localhost_nodeports(&self, family: Family) -> bool {
         family == Family::V4
             && self.options.localhost_nodeports

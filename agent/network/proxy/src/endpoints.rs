@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use skiff_kube::api::discovery::v1::{self as discovery, EndpointHints, EndpointSlice};
 use skiff_nftables::Family;
 
+use crate::metrics;
 use crate::problem::Problem;
 use crate::route::{self, Backends, Protocol};
 
@@ -59,31 +60,60 @@ impl Endpoint {
     }
 }
 
+/// The slices that have a port, each with its number for it.
+type PortSlices<'a> = Vec<(&'a EndpointSlice, i32)>;
+
+/// A Service's slices of one family.
+pub(crate) fn of_family(
+    slices: &[Arc<EndpointSlice>],
+    family: Family,
+) -> impl Iterator<Item = &EndpointSlice> {
+    slices.iter().map(|slice| &**slice).filter(move |slice| slice.address_type == metrics::label(family))
+}
+
+/// Those slices by the name and protocol of each of their ports.
+pub(crate) fn by_port(
+    slices: &[Arc<EndpointSlice>],
+    family: Family,
+) -> BTreeMap<(&str, Protocol), PortSlices<'_>> {
+    let mut index = BTreeMap::<_, PortSlices>::new();
+    for slice in of_family(slices, family).filter(|slice| slice.endpoints.iter().any(|all| !all.is_empty())) {
+        for port in slice.ports.iter().flatten() {
+            if let Some((protocol, number)) = Protocol::parse(port.protocol.as_deref()).zip(port.port) {
+                index
+                    .entry((port.name.as_deref().unwrap_or_default(), protocol))
+                    .or_default()
+                    .push((slice, number));
+            }
+        }
+    }
+    index
+}
+
 /// The endpoints of one port in one family.
 pub(crate) struct Endpoints(BTreeMap<SocketAddr, Endpoint>);
 
 impl Endpoints {
-    /// Those that a Service's slices have for the port of a name.
+    /// The first `limit` of a port's slices.
     pub(crate) fn of_port(
-        slices: &[Arc<EndpointSlice>],
-        (name, protocol): (&str, Protocol),
+        slices: &[(&EndpointSlice, i32)],
+        limit: usize,
         family: Family,
         topology: &Topology,
         problems: &mut BTreeSet<Problem>,
     ) -> Endpoints {
-        let address_type = if family == Family::V4 { "IPv4" } else { "IPv6" };
-        let mut found = BTreeMap::new();
-        for slice in slices.iter().filter(|slice| slice.address_type == address_type) {
-            let port = slice.ports.iter().flatten().find(|port| {
-                port.name.as_deref().unwrap_or_default() == name
-                    && Protocol::parse(port.protocol.as_deref()) == Some(protocol)
-            });
-            let Some(number) = port.and_then(|port| port.port) else { continue };
+        let (mut found, mut read) = (BTreeMap::new(), 0);
+        for &(slice, number) in slices {
             let Some(port) = route::port(number) else {
                 problems.insert(Problem::invalid("EndpointSlice port", number));
                 continue;
             };
             for endpoint in slice.endpoints.iter().flatten() {
+                read += 1;
+                if read > limit {
+                    problems.insert(Problem::Limit { what: "endpoints for each port", limit });
+                    return Endpoints(found);
+                }
                 // The API gives no meaning to further addresses.
                 let Some(text) = endpoint.addresses.first() else { continue };
                 let Some(ip) = text.parse().ok().filter(|ip| Family::of(*ip) == family) else {

@@ -8,8 +8,9 @@ use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 use skiff_nftables::Family;
 
+use crate::dialect::Dialect;
 use crate::layout::{Chain, Scope, Set};
-use crate::route::{Affinity, Frontend, Kind, Route};
+use crate::route::{Affinity, Frontend, Kind, Protocol, Route};
 
 /// Where the indexes of a frontend's short circuit begin, beyond any number of endpoints.
 const SHORT_CIRCUIT_OFFSET: usize = 1_000_000;
@@ -32,12 +33,48 @@ pub(crate) fn digest(text: &str) -> String {
     })
 }
 
+/// A chain that is named after its rules.
+fn own_chain(prefix: &str, rules: Vec<String>) -> Chain {
+    Chain { name: format!("{prefix}-{}", digest(&rules.join("\n"))), hook: None, rules }
+}
+
+/// The chain that drops clients outside of these ranges.
+pub(crate) fn firewall_chain(ip: Family, ranges: &[IpNet]) -> Chain {
+    let admitted = ranges.iter().map(|range| format!("{ip} saddr {range} return"));
+    own_chain("source-ranges", admitted.chain(["drop".to_owned()]).collect())
+}
+
+/// The chain that looks up one of `count` endpoints, whose indexes begin at `offset`.
+pub(crate) fn random_chain(
+    ip: Family,
+    scope: Scope,
+    protocol: Protocol,
+    count: usize,
+    offset: usize,
+) -> Chain {
+    let key = scope.key(ip, format_args!("{protocol} dport . numgen random mod {count} offset {offset}"));
+    // The lookup fails only for a packet that is on its way during a commit; the client sends it again.
+    let rules =
+        vec![format!("dnat {ip} to {key} map @{}", Set::Endpoints(scope, protocol)), "drop".to_owned()];
+    let role = if offset == 0 { "random" } else { "short-circuit" };
+    Chain { name: format!("{scope}-{protocol}-{role}-{count}"), hook: None, rules }
+}
+
+/// The chain with a rule for each endpoint, all equally likely.
+fn endpoints_chain(protocol: Protocol, endpoints: &[SocketAddr]) -> Chain {
+    let rule = |(index, endpoint): (usize, &SocketAddr)| {
+        let remaining = endpoints.len() - index;
+        format!("numgen random mod {remaining} 0 meta l4proto {} dnat to {endpoint}", protocol.number())
+    };
+    own_chain("endpoints", endpoints.iter().enumerate().map(rule).collect())
+}
+
 /// The items of a route.
-pub(crate) fn of_route(ip: Family, frontend: Frontend, route: &Route) -> Vec<Item> {
+pub(crate) fn of_route(ip: Family, dialect: Dialect, frontend: Frontend, route: &Route) -> Vec<Item> {
     let scope = Scope::of(frontend);
     let address = frontend.address.map(|address| format!("{address} . ")).unwrap_or_default();
     let key = format!("{address}{} . {}", frontend.protocol.number(), frontend.port);
-    let mut items = Items { ip, scope, frontend, route, address, list: Vec::new() };
+    let mut items = Items { ip, dialect, scope, frontend, route, address, list: Vec::new() };
     let backends = &route.backends;
 
     match (route.kind, frontend.address) {
@@ -45,8 +82,11 @@ pub(crate) fn of_route(ip: Family, frontend: Frontend, route: &Route) -> Vec<Ite
         (Kind::NodePort, _) => items.element(Set::NodePorts, key.clone()),
         _ => {}
     }
-    if let Some(ranges) = &route.source_ranges {
-        let chain = items.firewall(ranges);
+    for address in &route.except {
+        items.element(Set::HostSockets, format!("{address} . {key}"));
+    }
+    if let Some(chain) = &route.source_ranges {
+        let chain = items.chain(chain.clone());
         items.element(Set::Firewalls(scope), format!("{key} : jump {chain}"));
     }
     if backends.cluster.is_empty() {
@@ -72,6 +112,7 @@ pub(crate) fn of_route(ip: Family, frontend: Frontend, route: &Route) -> Vec<Ite
 
 struct Items<'a> {
     ip: Family,
+    dialect: Dialect,
     scope: Scope,
     frontend: Frontend,
     route: &'a Route,
@@ -85,20 +126,10 @@ impl Items<'_> {
         self.list.push(Item::Element(set, text.into()));
     }
 
-    fn chain(&mut self, name: String, rules: Vec<String>) -> String {
-        self.list.push(Item::Chain(Arc::new(Chain { name: name.clone(), hook: None, rules })));
+    fn chain(&mut self, chain: Arc<Chain>) -> String {
+        let name = chain.name.clone();
+        self.list.push(Item::Chain(chain));
         name
-    }
-
-    /// A chain that is named after its rules.
-    fn own_chain(&mut self, prefix: &str, rules: Vec<String>) -> String {
-        self.chain(format!("{prefix}-{}", digest(&rules.join("\n"))), rules)
-    }
-
-    fn firewall(&mut self, ranges: &[IpNet]) -> String {
-        let admitted = ranges.iter().map(|range| format!("{} saddr {range} return", self.ip));
-        let rules = admitted.chain(["drop".to_owned()]).collect();
-        self.own_chain("source-ranges", rules)
     }
 
     /// The verdict that spreads connections over endpoints, whose indexes begin at `offset`.
@@ -107,17 +138,17 @@ impl Items<'_> {
             return "drop".to_owned();
         }
         let Items { ip, scope, frontend: Frontend { protocol, port, .. }, route, .. } = *self;
-        let map = Set::Endpoints(scope, protocol);
-        for (index, endpoint) in (offset..).zip(endpoints) {
-            let text = format!("{}{port} . {index} : {} . {}", self.address, endpoint.ip(), endpoint.port());
-            self.element(map, text);
-        }
-        let count = endpoints.len();
-        let key = scope.key(ip, format_args!("{protocol} dport . numgen random mod {count} offset {offset}"));
-        // The lookup fails only for a packet that is on its way during a commit; the client sends it again.
-        let rules = vec![format!("dnat {ip} to {key} map @{map}"), "drop".to_owned()];
-        let role = if offset == 0 { "random" } else { "short-circuit" };
-        let mut chain = self.chain(format!("{scope}-{protocol}-{role}-{count}"), rules);
+        let chain = match self.dialect {
+            Dialect::Chains => endpoints_chain(protocol, endpoints),
+            Dialect::Maps => {
+                for (index, to) in (offset..).zip(endpoints) {
+                    let text = format!("{}{port} . {index} : {} . {}", self.address, to.ip(), to.port());
+                    self.element(Set::Endpoints(scope, protocol), text);
+                }
+                random_chain(ip, scope, protocol, endpoints.len(), offset)
+            }
+        };
+        let mut chain = self.chain(Arc::new(chain));
         if let Some(affinity) = &route.backends.affinity {
             chain = self.affinity(affinity, endpoints, &chain);
         }
@@ -139,6 +170,6 @@ impl Items<'_> {
             self.list.push(Item::AffinitySet(set.into()));
         }
         let rules = known.into_iter().chain(new).chain([format!("goto {random}")]).collect();
-        self.own_chain("sticky", rules)
+        self.chain(Arc::new(own_chain("sticky", rules)))
     }
 }

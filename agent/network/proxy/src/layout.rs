@@ -3,14 +3,16 @@
 //! Upstream gives each Service a chain with an anonymous map, which nft loads in quadratic time. Here a Service
 //! is elements only: a `services` map leads from a frontend to the chain for its *number* of endpoints, and that
 //! chain looks up the frontend and a random index in an `endpoints` map. Only session affinity and source ranges
-//! need chains of their own.
+//! need chains of their own, and all Services where nft is too old for such maps (see `dialect`).
 
+use std::cmp::Ordering;
 use std::fmt::{self, Display};
 
 use skiff_nftables::Family;
 
 use crate::config::{self, Config};
 use crate::route::{Frontend, Protocol};
+use crate::service::SSH_PORT;
 
 /// The table's name.
 pub(crate) const TABLE: &str = "skiff-proxy";
@@ -61,6 +63,8 @@ pub(crate) enum Set {
     Hairpins,
     /// The frontends of the node scope that `nodeport-addresses` applies to.
     NodePorts,
+    /// The addresses and ports that a frontend of the node scope leaves to a process of the host.
+    HostSockets,
     /// The verdict for each frontend.
     Services(Scope),
     /// The frontends under externalTrafficPolicy Local.
@@ -91,7 +95,7 @@ impl Set {
             let endpoints = Protocol::ALL.map(|protocol| Set::Endpoints(scope, protocol));
             sets.map(|set| set(scope)).into_iter().chain(endpoints)
         });
-        [Set::ClusterIps, Set::Hairpins, Set::NodePorts].into_iter().chain(scoped)
+        [Set::ClusterIps, Set::Hairpins, Set::NodePorts, Set::HostSockets].into_iter().chain(scoped)
     }
 
     /// `set` or `map`, and its type.
@@ -105,6 +109,7 @@ impl Set {
             Set::ClusterIps => ("set", format!("type {address}")),
             Set::Hairpins => ("set", format!("type {address} . {address}")),
             Set::NodePorts => ("set", frontend(Scope::Node)),
+            Set::HostSockets => ("set", frontend(Scope::Address)),
             Set::Locals(scope) | Set::Masquerades(scope) | Set::Rejects(scope) => ("set", frontend(scope)),
             Set::Services(scope) | Set::ShortCircuits(scope) | Set::Firewalls(scope) => {
                 ("map", format!("{} : verdict", frontend(scope)))
@@ -123,6 +128,7 @@ impl Display for Set {
             Set::ClusterIps => f.write_str("cluster-ips"),
             Set::Hairpins => f.write_str("hairpins"),
             Set::NodePorts => f.write_str("node-ports"),
+            Set::HostSockets => f.write_str("host-sockets"),
             Set::Services(scope) => write!(f, "{scope}-services"),
             Set::Locals(scope) => write!(f, "{scope}-locals"),
             Set::ShortCircuits(scope) => write!(f, "{scope}-short-circuits"),
@@ -134,13 +140,31 @@ impl Display for Set {
     }
 }
 
-/// A chain. It is never changed: one with other rules has another name.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A chain. It is never changed: one with other rules has another name, so names alone are compared.
+#[derive(Debug, Eq)]
 pub(crate) struct Chain {
     pub(crate) name: String,
     /// The type, hook and priority of a base chain.
     pub(crate) hook: Option<&'static str>,
     pub(crate) rules: Vec<String>,
+}
+
+impl Ord for Chain {
+    fn cmp(&self, other: &Chain) -> Ordering {
+        self.name.cmp(&other.name)
+    }
+}
+
+impl PartialOrd for Chain {
+    fn partial_cmp(&self, other: &Chain) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Chain {
+    fn eq(&self, other: &Chain) -> bool {
+        self.name == other.name
+    }
 }
 
 /// The chains that depend on the settings alone.
@@ -151,8 +175,9 @@ pub(crate) fn fixed_chains(config: &Config, ip: Family) -> Vec<Chain> {
     let untranslated = "ct state new ct status & dnat == 0";
     let check = format!("{untranslated} jump cluster-ips-check");
     let mut chains = vec![
-        base("nat-prerouting", "type nat hook prerouting priority -100", "jump services"),
-        base("nat-output", "type nat hook output priority -100", "jump services"),
+        // Ahead of portmap, so that a later hostPort takes no port from a Service.
+        base("dnat-prerouting", "type nat hook prerouting priority -101", "jump services"),
+        base("dnat-output", "type nat hook output priority -101", "jump services"),
         chain("nat-postrouting", Some("type nat hook postrouting priority 100"), layout.masquerading()),
         chain("services", None, layout.services()),
         chain("node-services", None, layout.node_services()),
@@ -161,7 +186,11 @@ pub(crate) fn fixed_chains(config: &Config, ip: Family) -> Vec<Chain> {
             "type filter hook input priority 0",
             &format!("{untranslated} jump input-check"),
         ),
-        base("filter-forward", "type filter hook forward priority 0", &check),
+        chain(
+            "filter-forward",
+            Some("type filter hook forward priority 0"),
+            layout.invalid_packets().into_iter().chain([check.clone()]).collect(),
+        ),
         base("filter-output", "type filter hook output priority 0", &check),
         chain("input-check", None, layout.input_check()),
         chain("cluster-ips-check", None, layout.cluster_ips_check()),
@@ -194,19 +223,26 @@ fn mark() -> String {
 }
 
 impl Layout<'_> {
-    /// Leaves the chain for what no Service may touch.
-    fn exemptions(&self) -> Vec<String> {
+    /// A segment outside conntrack's window is not translated back, and its receiver would reset the connection.
+    fn invalid_packets(&self) -> Option<String> {
+        let pods =
+            list(self.config.pod_cidrs(self.ip)).filter(|_| !self.config.options.conntrack.tcp_be_liberal)?;
+        Some(format!("ct state invalid meta l4proto 6 {} saddr {pods} drop", self.ip))
+    }
+
+    /// Leaves the chain for what no Service may touch; for a reserved port, by `verdict`.
+    fn exemptions(&self, verdict: &str) -> Vec<String> {
         let ip = self.ip;
         let exempt = list(self.config.exempt.iter().filter(|address| Family::of(**address) == ip));
-        let reserved = list(&self.config.reserved_ports);
+        let reserved = list(self.config.reserved_ports.iter().filter(|port| **port != SSH_PORT));
         let exempt = exempt.map(|addresses| format!("{ip} daddr {addresses} return"));
         // Planning leaves these out too, but an address can become local at any time.
-        let reserved = reserved.map(|ports| format!("tcp dport {ports} fib daddr type local return"));
+        let reserved = reserved.map(|ports| format!("tcp dport {ports} fib daddr type local {verdict}"));
         exempt.into_iter().chain(reserved).collect()
     }
 
     fn services(&self) -> Vec<String> {
-        let (ip, mut rules) = (self.ip, self.exemptions());
+        let (ip, mut rules) = (self.ip, self.exemptions("goto node-services"));
         let cluster_ip = format!("{ip} daddr @{}", Set::ClusterIps);
         if self.config.options.masquerade_all {
             rules.push(format!("{cluster_ip} {}", mark()));
@@ -227,12 +263,14 @@ impl Layout<'_> {
         let (ip, key) = (self.ip, Scope::Node.frontend(self.ip));
         let loopback = if ip == Family::V4 { "ip daddr 127.0.0.0/8" } else { "ip6 daddr ::1" };
         let loopback = match self.config.localhost_nodeports(ip) {
-            true => format!("{loopback} {key} != @{} return", Set::NodePorts),
+            // A load balancer leaves the others to local resolvers, such as 127.0.0.53.
+            true => format!("{loopback} ip daddr != 127.0.0.1 {key} != @{} return", Set::NodePorts),
             false => format!("{loopback} return"),
         };
         let restricted = list(self.config.nodeport_cidrs(ip))
             .map(|cidrs| format!("{key} @{} {ip} daddr != {cidrs} return", Set::NodePorts));
-        [loopback].into_iter().chain(restricted).collect()
+        let bound = format!("{} @{} return", Scope::Address.frontend(ip), Set::HostSockets);
+        [loopback, bound].into_iter().chain(restricted).collect()
     }
 
     fn dispatch(&self, scope: Scope) -> Vec<String> {
@@ -264,7 +302,7 @@ impl Layout<'_> {
     }
 
     fn input_check(&self) -> Vec<String> {
-        let mut rules = self.exemptions();
+        let mut rules = self.exemptions("return");
         rules.push(self.refusal(Scope::Address));
         rules.extend(self.node_port_addresses());
         rules.push(self.refusal(Scope::Node));
@@ -272,7 +310,7 @@ impl Layout<'_> {
     }
 
     fn cluster_ips_check(&self) -> Vec<String> {
-        let (ip, mut rules) = (self.ip, self.exemptions());
+        let (ip, mut rules) = (self.ip, self.exemptions("return"));
         rules.push(self.refusal(Scope::Address));
         rules.push(format!("{ip} daddr @{} goto refuse", Set::ClusterIps));
         let unallocated = list(config::of_family(&self.config.service_cidrs, ip));

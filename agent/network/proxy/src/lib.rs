@@ -2,13 +2,16 @@
 //!
 //! `cache` holds the objects, `service` and `endpoints` turn them into routes, and `table` turns changed routes
 //! into a transaction, which `ruleset` applies. `layout` describes the table. Of an object's text, only parsed
-//! addresses, numbers and digests reach nft.
+//! addresses, numbers and digests reach nft. `quota` decides which Services fit the node, and `sockets` and
+//! `checkpoint` who keeps a port.
 //!
 //! Upstream: kube-proxy, `pkg/proxy/nftables`.
 
 mod cache;
+mod checkpoint;
 mod config;
 mod conntrack;
+mod dialect;
 mod endpoints;
 mod health;
 mod http;
@@ -17,13 +20,16 @@ mod items;
 mod layout;
 mod metrics;
 mod netlink;
+mod offline;
 mod problem;
 mod proxier;
+mod quota;
 mod route;
 mod ruleset;
 mod run;
 mod script;
 mod service;
+mod sockets;
 mod sysctl;
 mod table;
 #[cfg(test)]
@@ -31,6 +37,7 @@ mod tests;
 
 pub use config::{Config, Conntrack, NodePortAddresses, Options};
 pub use run::{Sources, cleanup, run};
+pub use sysctl::configure_conntrack;
 
 /// Runs work that blocks.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

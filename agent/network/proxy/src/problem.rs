@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use skiff_kube::ObjectKey;
 
+use crate::quota::Excess;
 use crate::route::Frontend;
 
 /// Characters of a bad value that a message quotes.
@@ -24,6 +25,13 @@ pub(crate) enum Problem {
     Duplicate(Frontend),
     #[error("only the first {limit} of its {what} are programmed")]
     Limit { what: &'static str, limit: usize },
+    #[error(
+        "it is not served: it needs {} entries (addresses times ports times endpoints), and the Services of its \
+         namespace exceed their share, {} of this node's limit of {}", .0.entries, .0.share, .0.limit
+    )]
+    Quota(Excess),
+    #[error("it is not served: the proxy panicked over it; please report this with the node's log")]
+    Panicked,
     #[error("nft refuses its rules, so it is not served: {0}")]
     Refused(String),
     #[error("cannot listen on healthCheckNodePort {port}: {cause}")]
@@ -41,8 +49,8 @@ impl Problem {
             Problem::Invalid { .. } | Problem::Special(_) => "InvalidServiceValue",
             Problem::Reserved(_) => "ReservedPort",
             Problem::Conflict { .. } | Problem::Duplicate(_) => "ServiceAddressConflict",
-            Problem::Limit { .. } => "ServiceLimitExceeded",
-            Problem::Refused(_) => "FailedToProgramService",
+            Problem::Limit { .. } | Problem::Quota(_) => "ServiceLimitExceeded",
+            Problem::Refused(_) | Problem::Panicked => "FailedToProgramService",
             Problem::HealthCheck { .. } => "FailedToStartServiceHealthcheck",
         }
     }

@@ -8,26 +8,32 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use skiff_kube::core::ObjectReference;
+use skiff_kube::recovery::{Panicked, recover_sync};
 use skiff_kube::{Object, ObjectKey};
-use skiff_nftables::CommandError;
+use skiff_nftables::{CommandError, sockets};
 use tracing::{debug, warn};
 
 use crate::cache::Cache;
 use crate::config::Config;
+use crate::dialect::Dialect;
 use crate::health::{Health, HealthCheck};
 use crate::metrics::Metrics;
 use crate::problem::Problem;
+use crate::quota::{self, Quota};
+use crate::route::{Frontend, Kind};
 use crate::ruleset::Ruleset;
+use crate::service::Plan;
+use crate::table::Table;
 use crate::{blocking, netlink};
 
 /// Problems that are reported for one version of a Service.
 const MAX_PROBLEMS: usize = 10;
 /// When a Service that nft has refused is tried again, if it does not change.
 const RETRY_REFUSED: Duration = Duration::from_secs(600);
-/// How often the host's addresses are read.
-const ADDRESS_PERIOD: Duration = Duration::from_secs(30);
-/// Services that are planned before other tasks get a turn.
-const PLAN_BATCH: usize = 64;
+/// How old the reading of the host's addresses and sockets may be at a sync.
+const HOST_PERIOD: Duration = Duration::from_secs(3);
+/// Entries that are planned before other tasks get a turn.
+const PLAN_BATCH: usize = 512;
 
 /// The state of the proxy.
 pub(crate) struct Proxier {
@@ -36,21 +42,33 @@ pub(crate) struct Proxier {
     pub(crate) metrics: Arc<Metrics>,
     /// For the caller to record as events.
     pub(crate) warnings: Vec<(ObjectReference, Problem)>,
+    /// The most entries of all Services.
+    pub(crate) limit: fn() -> usize,
+    quota: Quota,
     rulesets: Vec<Ruleset>,
     /// What each Service was warned of, and at which resourceVersion.
     reported: BTreeMap<ObjectKey, (Option<String>, BTreeSet<Problem>)>,
     refused: BTreeMap<ObjectKey, Instant>,
     /// Changes that are reported once their rules are in force.
     health_checks: BTreeMap<ObjectKey, Option<HealthCheck>>,
-    addresses_read: Option<Instant>,
+    /// When the host's addresses and sockets were read.
+    pub(crate) host_read: Option<Instant>,
 }
 
 impl Proxier {
-    pub(crate) fn new(config: Arc<Config>, nft: &Path) -> Proxier {
+    pub(crate) async fn new(config: Arc<Config>, nft: &Path) -> Proxier {
+        let dialect = Dialect::probe(nft).await;
+        debug!(nft = %nft.display(), ?dialect, "probed nft");
         let metrics = Arc::new(Metrics::new());
-        let ruleset = |family| Ruleset::new(family, config.clone(), metrics.clone(), nft.to_owned());
+        let ruleset = |family| Ruleset::new(family, config.clone(), metrics.clone(), nft.to_owned(), dialect);
+        let mut rulesets: Vec<Ruleset> = config.families().into_iter().map(ruleset).collect();
+        for ruleset in &mut rulesets {
+            ruleset.restore().await;
+        }
         Proxier {
-            rulesets: config.families().into_iter().map(ruleset).collect(),
+            rulesets,
+            limit: quota::node_limit,
+            quota: Quota::default(),
             cache: Cache::new(config.clone()),
             health: Health::new(config, metrics.clone()),
             metrics,
@@ -58,20 +76,19 @@ impl Proxier {
             reported: BTreeMap::new(),
             refused: BTreeMap::new(),
             health_checks: BTreeMap::new(),
-            addresses_read: None,
+            host_read: None,
         }
     }
 
     /// Brings the kernel up to date with the cache. A family that fails does not hold up the other.
     pub(crate) async fn sync(&mut self) -> Result<(), CommandError> {
-        self.read_addresses().await;
+        self.read_host().await;
         self.health.set_node_eligible(self.cache.node_eligible);
-        for (index, key) in std::mem::take(&mut self.cache.dirty).into_iter().enumerate() {
-            self.plan(key);
-            if index % PLAN_BATCH == PLAN_BATCH - 1 {
-                tokio::task::yield_now().await;
-            }
+        self.plan_dirty().await;
+        for ruleset in &mut self.rulesets {
+            self.cache.touch_external_ips(&std::mem::take(&mut ruleset.table.moved_ports));
         }
+        self.plan_dirty().await;
 
         let mut rulesets = self.rulesets.iter_mut();
         let (first, second) = (sync(rulesets.next(), &self.health), sync(rulesets.next(), &self.health));
@@ -92,18 +109,49 @@ impl Proxier {
         first.and(second)
     }
 
+    /// Why a family's rules cannot be applied.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.rulesets.iter().find_map(|ruleset| ruleset.failure.as_deref())
+    }
+
+    async fn plan_dirty(&mut self) {
+        let mut dirty = std::mem::take(&mut self.cache.dirty);
+        for key in &dirty {
+            // Its plan then panics too, and is reported.
+            let entries = recover_sync(|| Ok::<_, Panicked>(self.cache.demand(key))).unwrap_or(0);
+            self.quota.set(key, entries, self.cache.created(key));
+            tokio::task::coop::consume_budget().await;
+        }
+        dirty.extend(self.quota.balance((self.limit)()));
+        let mut batch = 0;
+        for key in dirty {
+            batch += 1 + self.quota.entries(&key);
+            self.plan(key);
+            if batch >= PLAN_BATCH {
+                batch = 0;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
     fn plan(&mut self, key: ObjectKey) {
         self.refused.remove(&key);
         let service = self.cache.service(&key);
         if service.is_none() {
             self.reported.remove(&key);
         }
-        let created = service.and_then(|service| service.metadata.creation_timestamp.as_ref());
-        let created = created.map_or(0, |time| time.0.as_second());
+        let created = self.cache.created(&key);
+        let unserved = |problem| Plan { problems: [problem].into(), ..Plan::default() };
         let mut check: Option<HealthCheck> = None;
         for ruleset in &mut self.rulesets {
             let family = ruleset.table.family;
-            let plan = service.map(|service| self.cache.plan(service, &key, family)).unwrap_or_default();
+            let mut plan = match (service, self.quota.excess(&key)) {
+                (None, _) => Plan::default(),
+                (_, Some(excess)) => unserved(Problem::Quota(excess)),
+                (Some(service), None) => recover_sync(|| Ok(self.cache.plan(service, &key, family)))
+                    .unwrap_or_else(|Panicked| unserved(Problem::Panicked)),
+            };
+            yield_node_ports(&mut plan, &key, &ruleset.table, &self.cache);
             if let Some((port, count)) = plan.health_check {
                 let check = check.get_or_insert(HealthCheck { port, endpoints: BTreeMap::new() });
                 check.endpoints.insert(family, count);
@@ -129,12 +177,19 @@ impl Proxier {
         }
     }
 
-    async fn read_addresses(&mut self) {
-        if self.addresses_read.is_none_or(|read| read.elapsed() >= ADDRESS_PERIOD) {
-            self.addresses_read = Some(Instant::now());
+    async fn read_host(&mut self) {
+        let is_due = self.host_read.is_none_or(|read| read.elapsed() >= HOST_PERIOD);
+        if is_due {
+            self.host_read = Some(Instant::now());
             match blocking(netlink::local_addresses).await {
                 Ok(addresses) => self.cache.set_local_addresses(addresses),
                 Err(error) => debug!(%error, "cannot read the host's addresses"),
+            }
+        }
+        if (std::mem::take(&mut self.cache.needs_sockets) || is_due) && self.cache.has_exposed() {
+            match blocking(sockets::listeners).await {
+                Ok(scan) => self.cache.set_sockets(scan),
+                Err(error) => debug!(%error, "cannot read the host's sockets"),
             }
         }
     }
@@ -164,6 +219,23 @@ impl Proxier {
             })
         })
     }
+}
+
+/// An external IP is looked up before the node's ports. So a new one at a node's address gives way to the node port
+/// or load balancer of another namespace.
+fn yield_node_ports(plan: &mut Plan, service: &ObjectKey, table: &Table, cache: &Cache) {
+    plan.routes.retain(|&frontend, route| {
+        if route.kind == Kind::ExternalIp
+            && frontend.address.is_some_and(|address| cache.is_node_address(address))
+            && !table.holds(service, frontend)
+            && let Some(owner) = table.owner(Frontend { address: None, ..frontend })
+            && owner.namespace != service.namespace
+        {
+            plan.problems.insert(Problem::Conflict { frontend, owner: owner.clone() });
+            return false;
+        }
+        true
+    });
 }
 
 async fn sync(ruleset: Option<&mut Ruleset>, health: &Health) -> Result<(), CommandError> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use ipnet::IpNet;
+use crate::layout::Chain;
 
 /// A protocol with ports. It displays as nft spells it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,12 +82,14 @@ pub(crate) enum Kind {
     NodePort,
     /// A port of a LoadBalancer Service that this node serves.
     LoadBalancerPort,
-    /// An external IP, or an ingress IP of a load balancer.
+    /// An address in a load balancer's status.
+    IngressIp,
+    /// An address that the Service's author has chosen.
     ExternalIp,
 }
 
 impl Kind {
-    /// Whether the API server has allocated the frontend, so that no other Service may have it.
+    /// Whether the API server has allocated the frontend.
     pub(crate) fn is_allocated(self) -> bool {
         matches!(self, Kind::ClusterIp | Kind::NodePort)
     }
@@ -121,7 +123,9 @@ pub(crate) struct Route {
     pub(crate) kind: Kind,
     /// Whether its traffic policy is Local.
     pub(crate) local: bool,
-    /// The clients that it admits; `None` for all.
-    pub(crate) source_ranges: Option<Arc<[IpNet]>>,
+    /// The chain that drops the clients that it does not admit.
+    pub(crate) source_ranges: Option<Arc<Chain>>,
+    /// The local addresses at which the port is left to a process of the host.
+    pub(crate) except: Box<[IpAddr]>,
     pub(crate) backends: Arc<Backends>,
 }

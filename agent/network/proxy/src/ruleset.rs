@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use crate::config::Config;
 use crate::conntrack::Cleanup;
+use crate::dialect::Dialect;
 use crate::inventory::{Fingerprint, Inventory, Reader};
 use crate::items::Item;
 use crate::layout::{self, Chain, LOCALHOST_GUARD, TABLE};
@@ -21,10 +22,10 @@ use crate::problem::Problem;
 use crate::route::Frontend;
 use crate::script::Script;
 use crate::table::Table;
-use crate::{blocking, sysctl};
+use crate::{blocking, checkpoint, sysctl};
 
 /// The table in which rules are tried. It is never committed.
-const TRIAL_TABLE: &str = "skiff-proxy-trial";
+pub(crate) const TRIAL_TABLE: &str = "skiff-proxy-trial";
 /// The pauses after failed syncs.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
@@ -33,6 +34,8 @@ pub(crate) struct Ruleset {
     pub(crate) table: Table,
     /// Services that lost a frontend or were refused, for the caller to report.
     pub(crate) problems: Vec<(ObjectKey, Problem)>,
+    /// Why syncs fail, once two in a row have.
+    pub(crate) failure: Option<String>,
     config: Arc<Config>,
     metrics: Arc<Metrics>,
     nft: PathBuf,
@@ -51,9 +54,16 @@ pub(crate) struct Ruleset {
 }
 
 impl Ruleset {
-    pub(crate) fn new(family: Family, config: Arc<Config>, metrics: Arc<Metrics>, nft: PathBuf) -> Ruleset {
+    pub(crate) fn new(
+        family: Family,
+        config: Arc<Config>,
+        metrics: Arc<Metrics>,
+        nft: PathBuf,
+        dialect: Dialect,
+    ) -> Ruleset {
         Ruleset {
-            table: Table::new(family),
+            table: Table::new(family, dialect),
+            failure: None,
             problems: Vec::new(),
             fixed: layout::fixed_chains(&config, family),
             config,
@@ -68,6 +78,13 @@ impl Ruleset {
         }
     }
 
+    /// Reads which Services an earlier run was serving.
+    pub(crate) async fn restore(&mut self) {
+        if let (family, Some(dir)) = (self.table.family, self.config.checkpoint_dir.clone()) {
+            self.table.restore(blocking(move || checkpoint::read(&dir, family)).await);
+        }
+    }
+
     /// Commits what is pending, unless it is too soon after a failure. Only the first of a run of failures is an error.
     pub(crate) async fn sync(&mut self) -> Result<(), CommandError> {
         if self.retry.as_ref().is_some_and(|(at, _)| Instant::now() < *at) {
@@ -77,6 +94,7 @@ impl Ruleset {
             (Ok(()), None) => {}
             (Ok(()), Some(_)) => {
                 self.check.pass();
+                self.failure = None;
                 info!(family = %self.table.family, "the rules of Services are in force again")
             }
             (Err(error), earlier) => {
@@ -87,6 +105,7 @@ impl Ruleset {
                 if first {
                     return Err(error);
                 }
+                self.failure.get_or_insert_with(|| error.to_string());
             }
         }
         Ok(())
@@ -116,6 +135,11 @@ impl Ruleset {
         let stale = self.table.commit();
         if full || !stale.is_empty() {
             self.stale_flows.get_or_insert_default().extend(stale);
+        }
+        let family = self.table.family;
+        if let Some((holders, dir)) = self.table.settle().zip(self.config.checkpoint_dir.as_ref()) {
+            let (holders, dir) = (holders.clone(), dir.clone());
+            blocking(move || checkpoint::write(&dir, family, &holders)).await;
         }
         Ok(())
     }
@@ -169,7 +193,12 @@ impl Ruleset {
     }
 
     fn whole(&self, present: Option<&Inventory>) -> Script {
-        self.script().replace(&self.fixed, &self.table.items().collect::<Vec<_>>(), present)
+        self.script().replace(
+            self.table.dialect,
+            &self.fixed,
+            &self.table.items().collect::<Vec<_>>(),
+            present,
+        )
     }
 
     /// Finds the pending Services that nft refuses, by bisection, and withdraws them. Whether there were any.
@@ -199,7 +228,8 @@ impl Ruleset {
     async fn trial(&self, services: &[Arc<ObjectKey>]) -> Result<(), CommandError> {
         let items = self.table.items_of(services);
         let script = Script::new(self.table.family, TRIAL_TABLE);
-        let script = script.replace(&self.fixed, &items.iter().collect::<Vec<_>>(), None).finish();
+        let script =
+            script.replace(self.table.dialect, &self.fixed, &items.iter().collect::<Vec<_>>(), None).finish();
         command::run(&self.nft, &["--check", "-f", "-"], &script).await.map(drop)
     }
 

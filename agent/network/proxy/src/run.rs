@@ -12,7 +12,7 @@ use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::core::{Node, ObjectReference, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::shared_informer::{Changes, Subscription};
-use skiff_nftables::{Family, command};
+use skiff_nftables::{Family, Nft};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -51,8 +51,8 @@ pub struct Sources {
 /// Runs the proxy in the calling thread's network namespace. Dropping it leaves the rules in force.
 pub async fn run(config: Config, mut sources: Sources) -> Infallible {
     let config = Arc::new(config);
-    let nft = sources.find_nft().await;
-    let mut proxier = Proxier::new(config.clone(), &nft);
+    let nft = sources.find_nft(&config).await;
+    let mut proxier = Proxier::new(config.clone(), &nft).await;
     let _servers = proxier.health.serve();
 
     let starting = Check::new(Area::Node);
@@ -68,7 +68,7 @@ pub async fn run(config: Config, mut sources: Sources) -> Infallible {
     sources.sync(&mut proxier).await;
     drop(starting);
     info!("started the service proxy");
-    sysctl::conntrack(config.options.conntrack.clone()).await;
+    sysctl::configure_conntrack(config.options.conntrack.clone()).await;
     for family in Family::ALL.into_iter().filter(|family| !config.families().contains(family)) {
         ruleset::remove(&nft, family).await;
     }
@@ -91,12 +91,15 @@ pub async fn run(config: Config, mut sources: Sources) -> Infallible {
             Some(_) = cleanup.join_next() => {}
         }
         sources.sync(&mut proxier).await;
+        if config.failure.borrow().as_deref() != proxier.failure() {
+            config.failure.send_replace(proxier.failure().map(str::to_owned));
+        }
     }
 }
 
 /// Removes the rules of an earlier run. Upstream: `kube-proxy --cleanup`.
 pub async fn cleanup() {
-    if let Some(nft) = blocking(|| command::find("nft")).await {
+    if let Some(nft) = blocking(Nft::find).await.map(Nft::into_path) {
         for family in Family::ALL {
             ruleset::remove(&nft, family).await;
         }
@@ -115,14 +118,15 @@ fn update_slices(proxier: &mut Proxier, changes: Changes<EndpointSlice>) {
 
 impl Sources {
     /// Waits until nft is installed.
-    async fn find_nft(&mut self) -> PathBuf {
+    async fn find_nft(&mut self, config: &Config) -> PathBuf {
         let (mut reported, check) = (false, Check::new(Area::Node));
         loop {
-            if let Some(nft) = blocking(|| command::find("nft")).await {
-                return nft;
+            if let Some(nft) = blocking(Nft::find).await {
+                return nft.into_path();
             }
             if !std::mem::replace(&mut reported, true) {
                 self.fail("Services do not work on this node: nft was not found; install nftables");
+                config.failure.send_replace(Some("nft was not found; install nftables".to_owned()));
                 check.fail("the service proxy does not start: nft was not found; install nftables");
             }
             sleep(NFT_RETRY).await;

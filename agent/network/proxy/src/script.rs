@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 
 use skiff_nftables::Family;
 
+use crate::dialect::Dialect;
 use crate::inventory::Inventory;
 use crate::items::Item;
 use crate::layout::{Chain, Set};
@@ -32,7 +33,13 @@ impl Script {
 
     /// Makes the table hold exactly these chains and items. Of `present`, the affinity sets that are still wanted
     /// keep their clients; without it, the table is deleted first.
-    pub(crate) fn replace(mut self, fixed: &[Chain], items: &[&Item], present: Option<&Inventory>) -> Script {
+    pub(crate) fn replace(
+        mut self,
+        dialect: Dialect,
+        fixed: &[Chain],
+        items: &[&Item],
+        present: Option<&Inventory>,
+    ) -> Script {
         self.command("add table", "");
         if present.is_some() {
             self.command("flush table", "");
@@ -41,7 +48,7 @@ impl Script {
             self.command("add table", "");
         }
         let mut wanted = BTreeSet::new();
-        for set in Set::all() {
+        for set in Set::all().filter(|set| dialect == Dialect::Maps || !matches!(set, Set::Endpoints(..))) {
             let (object, kind) = set.declaration(self.ip);
             self.command(&format!("add {object}"), format_args!("{set} {{ {kind}; }}"));
             if present.is_some() {

@@ -2,7 +2,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -12,15 +12,19 @@ use skiff_kube::core::{Service, ServiceSpec};
 use skiff_nftables::Family;
 
 use crate::config::{self, Config};
-use crate::endpoints::{Endpoints, Topology};
-use crate::items::digest;
+use crate::endpoints::{self, Endpoints, Topology};
+use crate::items::{digest, firewall_chain};
+use crate::layout::Chain;
 use crate::problem::Problem;
 use crate::route::{self, Affinity, Backends, Frontend, Kind, Protocol, Route};
+use crate::sockets::Sockets;
 
 /// Marks a Service that another proxy serves.
 const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
 /// What `loadBalancerSourceRanges` replaced; K3s's load balancer still reads it.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+/// Reserved against external IPs alone: a host whose sshd has moved gives it to a Git server.
+pub(crate) const SSH_PORT: u16 = 22;
 const DEFAULT_AFFINITY_SECONDS: i32 = 10_800;
 const MAX_AFFINITY_SECONDS: i32 = 86_400;
 
@@ -33,12 +37,21 @@ const MAX_ENTRIES: usize = 60_000;
 const MAX_AFFINITY_SETS: usize = 1_000;
 const MAX_SOURCE_RANGES: usize = 1_000;
 
+// What counts towards the node's limit, besides one entry for each frontend and endpoint.
+const ENTRIES_PER_FRONTEND: usize = 3;
+/// A set and two rules.
+const ENTRIES_PER_AFFINITY_SET: usize = 20;
+const ENTRIES_PER_SOURCE_RANGE: usize = 2;
+
 /// What a Service's routes depend on, besides its own objects.
 pub(crate) struct Environment<'a> {
     pub(crate) config: &'a Config,
     pub(crate) topology: &'a Topology,
-    /// The addresses of this host and of all Nodes.
+    /// The addresses of all Nodes.
     pub(crate) node_addresses: &'a BTreeSet<IpAddr>,
+    /// Those of this host's interfaces.
+    pub(crate) local_addresses: &'a BTreeSet<IpAddr>,
+    pub(crate) sockets: &'a Sockets,
     /// Whether this node is the Service's load balancer.
     pub(crate) load_balancer: bool,
 }
@@ -61,13 +74,46 @@ pub(crate) fn plan(
 ) -> Plan {
     let Some(spec) = &service.spec else { return Plan::default() };
     let mut planner = Planner { service, spec, family, environment, plan: Plan::default() };
-    if service.label(PROXY_NAME).is_none()
-        && spec.type_.as_deref() != Some("ExternalName")
-        && let Some(cluster_ip) = planner.cluster_ip()
-    {
-        planner.ports(cluster_ip, slices);
+    if let Some(addresses) = planner.frontend_addresses() {
+        planner.ports(addresses, slices);
     }
     planner.plan
+}
+
+/// About how many entries [`plan`] would give, in time linear in the objects' size.
+pub(crate) fn demand(
+    service: &Service,
+    slices: &[Arc<EndpointSlice>],
+    family: Family,
+    environment: &Environment<'_>,
+) -> usize {
+    let Some(spec) = &service.spec else { return 0 };
+    let mut planner = Planner { service, spec, family, environment, plan: Plan::default() };
+    let Some(Addresses { per_port, source_ranges, .. }) = planner.frontend_addresses() else { return 0 };
+    let ports = spec.ports.as_ref().map_or(0, Vec::len);
+    let pairs = endpoints::of_family(slices, family).map(|slice| {
+        let ports = slice.ports.as_ref().map_or(0, Vec::len).min(ports);
+        ports.saturating_mul(slice.endpoints.as_ref().map_or(0, Vec::len))
+    });
+    let pairs = pairs.fold(0, usize::saturating_add);
+    let has_affinity = spec.session_affinity.as_deref() == Some("ClientIP");
+    let sets = if has_affinity { pairs.min(MAX_AFFINITY_SETS.max(ports)) } else { 0 };
+    // The short circuit has a second list of endpoints.
+    let lists = if spec.external_traffic_policy.as_deref() == Some("Local") { 2 } else { 1 };
+    ports.saturating_mul(per_port).min(MAX_FRONTENDS) * ENTRIES_PER_FRONTEND
+        + (pairs.saturating_mul(per_port).min(MAX_ENTRIES) + sets * ENTRIES_PER_AFFINITY_SET) * lists
+        + source_ranges.map_or(0, |chain| chain.rules.len() * ENTRIES_PER_SOURCE_RANGE)
+}
+
+/// Where each port of a Service is served.
+struct Addresses {
+    cluster_ip: IpAddr,
+    ingress_ips: BTreeSet<IpAddr>,
+    external_ips: BTreeSet<IpAddr>,
+    load_balancer: bool,
+    source_ranges: Option<Arc<Chain>>,
+    /// The number of frontends of a port.
+    per_port: usize,
 }
 
 struct Planner<'a> {
@@ -79,24 +125,35 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn ports(&mut self, cluster_ip: IpAddr, slices: &[Arc<EndpointSlice>]) {
-        let (spec, topology) = (self.spec, self.environment.topology);
-        let is_local = |policy: &Option<String>| policy.as_deref() == Some("Local");
-        let (internal, external) =
-            (is_local(&spec.internal_traffic_policy), is_local(&spec.external_traffic_policy));
-        let ingress_ips = self.ingress_ips();
+    /// `None` for a Service that is not proxied in the family.
+    fn frontend_addresses(&mut self) -> Option<Addresses> {
+        let spec = self.spec;
+        if self.service.label(PROXY_NAME).is_some() || spec.type_.as_deref() == Some("ExternalName") {
+            return None;
+        }
+        let (cluster_ip, ingress_ips) = (self.cluster_ip()?, self.ingress_ips());
         let mut external_ips = self.addresses("external IP", spec.external_ips.iter().flatten());
         external_ips.retain(|ip| !ingress_ips.contains(ip));
         let source_ranges = self.source_ranges(&ingress_ips);
         let load_balancer = self.is_load_balancer() && self.environment.load_balancer;
-
-        let ports = spec.ports.as_deref().unwrap_or_default();
-        let frontends_per_port = 1
-            + usize::from(ports.iter().any(|port| port.node_port.is_some()))
+        let per_port = 1
+            + usize::from(spec.ports.iter().flatten().any(|port| port.node_port.is_some()))
             + usize::from(load_balancer)
             + ingress_ips.len()
             + external_ips.len();
-        let frontends = ports.len().saturating_mul(frontends_per_port).clamp(1, MAX_FRONTENDS);
+        Some(Addresses { cluster_ip, ingress_ips, external_ips, load_balancer, source_ranges, per_port })
+    }
+
+    fn ports(&mut self, addresses: Addresses, slices: &[Arc<EndpointSlice>]) {
+        let Addresses { cluster_ip, ingress_ips, external_ips, load_balancer, source_ranges, per_port } =
+            addresses;
+        let (spec, topology) = (self.spec, self.environment.topology);
+        let is_local = |policy: &Option<String>| policy.as_deref() == Some("Local");
+        let (internal, external) =
+            (is_local(&spec.internal_traffic_policy), is_local(&spec.external_traffic_policy));
+        let (ports, slices) =
+            (spec.ports.as_deref().unwrap_or_default(), endpoints::by_port(slices, self.family));
+        let frontends = ports.len().saturating_mul(per_port).clamp(1, MAX_FRONTENDS);
         let mut local_ready = BTreeSet::new();
         for port in ports {
             let (Some(protocol), Some(number)) =
@@ -111,7 +168,10 @@ impl<'a> Planner<'a> {
                 break;
             }
             let id = (port.name.as_deref().unwrap_or_default(), protocol);
-            let endpoints = Endpoints::of_port(slices, id, self.family, topology, &mut self.plan.problems);
+            let slices = slices.get(&id).map(Vec::as_slice).unwrap_or_default();
+            let readable = MAX_ENTRIES / ports.len().min(MAX_FRONTENDS);
+            let endpoints =
+                Endpoints::of_port(slices, readable, self.family, topology, &mut self.plan.problems);
             local_ready.extend(endpoints.local_ready());
             let mut backends = Backends { affinity: self.affinity(id), ..endpoints.categorize(topology) };
             let sets = if backends.affinity.is_some() { MAX_AFFINITY_SETS / ports.len() } else { usize::MAX };
@@ -121,13 +181,19 @@ impl<'a> Planner<'a> {
                 backends.cluster.truncate(limit);
                 backends.local.truncate(limit);
             }
+            let Backends { cluster, local, hairpins, .. } = &mut backends;
+            hairpins.dedup();
+            hairpins.retain(|ip| {
+                [&cluster, &local].iter().any(|all| all.binary_search_by_key(ip, SocketAddr::ip).is_ok())
+            });
 
             let backends = Arc::new(backends);
             let at = |address, port| Frontend { address, protocol, port };
-            let route = |kind, local, source_ranges: &Option<Arc<[IpNet]>>| Route {
+            let route = |kind, local, source_ranges: &Option<Arc<Chain>>| Route {
                 kind,
                 local,
                 source_ranges: source_ranges.clone(),
+                except: Box::default(),
                 backends: backends.clone(),
             };
             self.add(at(Some(cluster_ip), number), route(Kind::ClusterIp, internal, &None));
@@ -138,7 +204,7 @@ impl<'a> Planner<'a> {
                 self.add(at(None, node_port), route(Kind::NodePort, external, &None));
             }
             for ip in &ingress_ips {
-                self.add(at(Some(*ip), number), route(Kind::ExternalIp, external, &source_ranges));
+                self.add(at(Some(*ip), number), route(Kind::IngressIp, external, &source_ranges));
             }
             for ip in &external_ips {
                 self.add(at(Some(*ip), number), route(Kind::ExternalIp, external, &None));
@@ -150,17 +216,40 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Whether the node needs a frontend itself.
+    fn is_reserved(&self, frontend: Frontend, kind: Kind) -> bool {
+        let Environment { config, node_addresses, local_addresses, sockets, .. } = self.environment;
+        // Another node's address counts too: this node's own connections and tunnels to it would be translated.
+        let on_node = frontend.address.is_none_or(|ip| node_addresses.contains(&ip));
+        let on_host = on_node || frontend.address.is_some_and(|ip| local_addresses.contains(&ip));
+        let is_listed =
+            on_host && frontend.protocol == Protocol::Tcp && config.reserved_ports.contains(&frontend.port);
+        // A load balancer's own address is meant to have other servers than the host that holds it.
+        let is_bound =
+            sockets.bound(frontend).any(|ip| on_node && ip.is_unspecified() || Some(ip) == frontend.address);
+        match kind {
+            Kind::ClusterIp => is_listed,
+            Kind::LoadBalancerPort => is_bound,
+            Kind::NodePort | Kind::IngressIp => is_bound && on_node || is_listed && frontend.port != SSH_PORT,
+            Kind::ExternalIp => is_bound || is_listed,
+        }
+    }
+
     /// Adds a route, unless it is there or may not be.
-    fn add(&mut self, frontend: Frontend, route: Route) {
-        let Environment { config, node_addresses, .. } = self.environment;
+    fn add(&mut self, frontend: Frontend, mut route: Route) {
+        let Environment { config, sockets, .. } = self.environment;
         if frontend.address.is_some_and(|address| config.exempt.contains(&address)) {
             return;
         }
-        // Another node's address counts too: this node's own connections to a server would be translated.
-        let on_node = frontend.address.is_none_or(|address| node_addresses.contains(&address));
-        if on_node && frontend.protocol == Protocol::Tcp && config.reserved_ports.contains(&frontend.port) {
-            self.plan.problems.insert(Problem::Reserved(frontend));
+        if self.is_reserved(frontend, route.kind) {
+            // The load balancer reports its own.
+            if route.kind != Kind::LoadBalancerPort {
+                self.plan.problems.insert(Problem::Reserved(frontend));
+            }
             return;
+        }
+        if frontend.address.is_none() {
+            route.except = sockets.bound(frontend).filter(|ip| Family::of(*ip) == self.family).collect();
         }
         if self.plan.routes.len() >= MAX_FRONTENDS {
             return self.over_limit("addresses and ports", MAX_FRONTENDS);
@@ -220,7 +309,7 @@ impl<'a> Planner<'a> {
     }
 
     /// A list without a valid range of the family admits nobody.
-    fn source_ranges(&mut self, ingress_ips: &BTreeSet<IpAddr>) -> Option<Arc<[IpNet]>> {
+    fn source_ranges(&mut self, ingress_ips: &BTreeSet<IpAddr>) -> Option<Arc<Chain>> {
         let listed = self.spec.load_balancer_source_ranges.iter().flatten();
         let mut texts: Vec<&str> = listed.map(|text| text.trim()).collect();
         if texts.is_empty() {
@@ -245,7 +334,7 @@ impl<'a> Planner<'a> {
         if node_ips.into_iter().any(|ip| ranges.iter().any(|range| range.contains(ip))) {
             ranges.extend(ingress_ips.iter().take(MAX_SOURCE_RANGES).map(|ip| IpNet::from(*ip)));
         }
-        Some(config::of_family(&ranges, self.family).into())
+        Some(Arc::new(firewall_chain(self.family, &config::of_family(&ranges, self.family))))
     }
 
     fn affinity(&self, (name, protocol): (&str, Protocol)) -> Option<Affinity> {

@@ -8,29 +8,40 @@ use std::sync::Arc;
 use skiff_kube::ObjectKey;
 use skiff_nftables::Family;
 
+use crate::checkpoint::Holders;
+use crate::dialect::Dialect;
 use crate::items::{self, Item};
 use crate::layout::Set;
 use crate::problem::Problem;
-use crate::route::{Frontend, Protocol, Route};
+use crate::route::{Frontend, Kind, Protocol, Route};
 
 /// A Service's claim to a frontend.
 struct Claim {
     service: Arc<ObjectKey>,
     /// The Service's creationTimestamp.
     created: i64,
+    /// Whether the Service is being served there.
+    holds: bool,
     route: Route,
 }
 
 impl Claim {
-    /// The lowest wins, on every node and in every run: what the API server has allocated, then the oldest.
+    /// The lowest wins: a cluster IP, the Service that is being served, a node port, then the oldest.
     fn rank(&self) -> impl Ord + use<'_> {
-        (!self.route.kind.is_allocated(), self.created, &self.service)
+        let kind = self.route.kind;
+        (kind != Kind::ClusterIp, !self.holds, !kind.is_allocated(), self.created, &self.service)
     }
 }
 
 /// The desired state of a table.
 pub(crate) struct Table {
     pub(crate) family: Family,
+    pub(crate) dialect: Dialect,
+    /// The ports of the node scope that have come, gone or changed their Service, for the caller to take.
+    pub(crate) moved_ports: BTreeSet<u16>,
+    holders: Holders,
+    /// The frontends whose holder may be out of date.
+    unsettled: BTreeSet<Frontend>,
     frontends: BTreeMap<Arc<ObjectKey>, Vec<Frontend>>,
     /// Never empty, and sorted by rank.
     claims: BTreeMap<Frontend, Vec<Claim>>,
@@ -45,9 +56,13 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn new(family: Family) -> Table {
+    pub(crate) fn new(family: Family, dialect: Dialect) -> Table {
         Table {
             family,
+            dialect,
+            moved_ports: BTreeSet::new(),
+            holders: Holders::new(),
+            unsettled: BTreeSet::new(),
             frontends: BTreeMap::new(),
             claims: BTreeMap::new(),
             items: BTreeMap::new(),
@@ -64,9 +79,10 @@ impl Table {
         created: i64,
         mut routes: BTreeMap<Frontend, Route>,
     ) -> Vec<(ObjectKey, Problem)> {
-        let service = Arc::new(service.clone());
-        let mut affected: BTreeSet<Frontend> =
-            self.frontends.remove(&service).into_iter().flatten().collect();
+        // One allocation for each Service, so that claims are told apart by pointer.
+        let (service, former) =
+            self.frontends.remove_entry(service).unwrap_or_else(|| (Arc::new(service.clone()), Vec::new()));
+        let mut affected = BTreeSet::from_iter(former);
         if !routes.is_empty() {
             affected.extend(routes.keys());
             self.frontends.insert(service.clone(), routes.keys().copied().collect());
@@ -74,29 +90,81 @@ impl Table {
         let mut conflicts = Vec::new();
         for frontend in affected {
             let mut claims = self.claims.remove(&frontend).unwrap_or_else(|| Vec::with_capacity(1));
-            let old = claims.first().map(|claim| claim.route.clone());
-            claims.retain(|claim| claim.service != service);
+            let (old_owner, old) =
+                claims.first().map(|claim| (claim.service.clone(), claim.route.clone())).unzip();
+            claims.retain(|claim| !Arc::ptr_eq(&claim.service, &service));
+            let mut loser = None;
             if let Some(route) = routes.remove(&frontend) {
-                let claim = Claim { service: service.clone(), created, route };
-                claims.insert(claims.partition_point(|other| other.rank() < claim.rank()), claim);
+                let claim =
+                    Claim { service: service.clone(), created, holds: self.holds(&service, frontend), route };
+                let place = claims.partition_point(|other| other.rank() < claim.rank());
+                claims.insert(place, claim);
+                loser = if place > 0 {
+                    Some(&service)
+                } else {
+                    old_owner.as_ref().filter(|old| **old != service)
+                };
             }
             let winner = claims.first();
-            if old.as_ref() != winner.map(|claim| &claim.route) {
+            let is_moved = old_owner.as_ref() != winner.map(|claim| &claim.service);
+            if is_moved && frontend.address.is_none() {
+                self.moved_ports.insert(frontend.port);
+            }
+            if is_moved || old.as_ref() != winner.map(|claim| &claim.route) {
+                self.unsettled.insert(frontend);
                 self.changed_services.extend(winner.map(|claim| claim.service.clone()));
                 self.replace(frontend, old.as_ref(), winner.map(|claim| &claim.route));
             }
-            if let Some((winner, losers)) = claims.split_first() {
+            if let Some(winner) = winner {
                 let problem = || Problem::Conflict { frontend, owner: (*winner.service).clone() };
-                conflicts.extend(losers.iter().map(|loser| ((*loser.service).clone(), problem())));
+                conflicts.extend(loser.map(|loser| ((**loser).clone(), problem())));
                 self.claims.insert(frontend, claims);
             }
         }
         conflicts
     }
 
+    /// The Service that wins a frontend.
+    pub(crate) fn owner(&self, frontend: Frontend) -> Option<&ObjectKey> {
+        Some(&self.claims.get(&frontend)?.first()?.service)
+    }
+
+    /// Whether a Service is being served at a frontend other than its cluster IP.
+    pub(crate) fn holds(&self, service: &ObjectKey, frontend: Frontend) -> bool {
+        self.holders.get(&frontend).is_some_and(|holder| **holder == *service)
+    }
+
+    /// Takes the holders of an earlier run, before any Service is set.
+    pub(crate) fn restore(&mut self, holders: Holders) {
+        self.unsettled.extend(holders.keys());
+        self.holders = holders;
+    }
+
+    /// Makes each winner the holder of its frontend. Gives all holders, if that is a change.
+    pub(crate) fn settle(&mut self) -> Option<&Holders> {
+        let mut changed = false;
+        for frontend in std::mem::take(&mut self.unsettled) {
+            let claims = self.claims.get_mut(&frontend).map(Vec::as_mut_slice).unwrap_or_default();
+            let winner = claims.first().filter(|claim| claim.route.kind != Kind::ClusterIp);
+            let holder = winner.map(|claim| claim.service.clone());
+            if self.holders.get(&frontend) == holder.as_ref() {
+                continue;
+            }
+            changed = true;
+            claims.iter_mut().for_each(|claim| claim.holds = Some(&claim.service) == holder.as_ref());
+            claims.sort_by(|a, b| a.rank().cmp(&b.rank()));
+            match holder {
+                Some(holder) => self.holders.insert(frontend, holder),
+                None => self.holders.remove(&frontend),
+            };
+        }
+        changed.then_some(&self.holders)
+    }
+
     fn replace(&mut self, frontend: Frontend, old: Option<&Route>, new: Option<&Route>) {
-        let family = self.family;
-        let items = |route: Option<&Route>| route.map(|route| items::of_route(family, frontend, route));
+        let (family, dialect) = (self.family, self.dialect);
+        let items =
+            |route: Option<&Route>| route.map(|route| items::of_route(family, dialect, frontend, route));
         items(new).into_iter().flatten().for_each(|item| self.acquire(item));
         items(old).into_iter().flatten().for_each(|item| self.release(item));
 
@@ -176,7 +244,7 @@ impl Table {
             for frontend in self.frontends.get(service).into_iter().flatten() {
                 let winner = self.claims.get(frontend).and_then(|claims| claims.first());
                 if let Some(claim) = winner.filter(|claim| claim.service == *service) {
-                    items.extend(items::of_route(self.family, *frontend, &claim.route));
+                    items.extend(items::of_route(self.family, self.dialect, *frontend, &claim.route));
                 }
             }
         }

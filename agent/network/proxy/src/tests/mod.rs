@@ -1,5 +1,7 @@
 //! The proxy against the real kernel and the real nft, in network namespaces of the tests' own.
 
+mod fairness;
+mod host;
 mod lab;
 mod planning;
 mod rulesets;
@@ -97,6 +99,14 @@ fn ready(service: &str, numbers: &[u8]) -> [Value; 2] {
     slices(service, &numbers.iter().map(|number| (*number, json!({}))).collect::<Vec<_>>())
 }
 
+/// A Service with one endpoint, which has its number, in a namespace of its name.
+fn tenant(name: &str, number: u8, spec: Value) -> impl Iterator<Item = Value> {
+    ready(name, &[number]).into_iter().chain([service(name, number, spec)]).map(move |mut object| {
+        object["metadata"]["namespace"] = name.into();
+        object
+    })
+}
+
 fn change<K: Object>(object: &Value) -> Changes<K> {
     let object = K::decode(object.to_string().as_bytes()).unwrap();
     [(object.key(), Some(Arc::new(object)))].into()
@@ -133,8 +143,9 @@ impl Proxy {
     }
 
     fn with_nft(config: Config, nft: &Path) -> Proxy {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        Proxy { proxier: Proxier::new(Arc::new(config), nft), runtime: runtime.unwrap() }
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        Proxy { proxier: runtime.block_on(Proxier::new(Arc::new(config), nft)), runtime }
     }
 
     /// Adds or replaces objects, and syncs.
@@ -153,6 +164,7 @@ impl Proxy {
 
     /// What the loop does at each tick.
     fn verify(&mut self) {
+        self.proxier.host_read = None;
         self.runtime.block_on(self.proxier.verify());
         self.apply([]);
     }

@@ -92,11 +92,11 @@ fn reserved_ports_are_kept_on_every_nodes_address() {
     let plan = plan([service(
         "web",
         1,
-        json!({"externalIPs": ["10.77.0.2", "192.0.2.1"], "ports": ports(6443, 22)}),
+        json!({"externalIPs": ["10.77.0.2", "192.0.2.1"], "ports": ports(22, 6443)}),
     )]);
     let reserved: Vec<_> = plan.problems.iter().map(Problem::to_string).collect();
     let message = |at| format!("{at} is not served: the node needs that port itself");
-    assert_eq!(reserved, ["the node's port 22/TCP", "10.77.0.2:6443/TCP"].map(message));
+    assert_eq!(reserved, ["the node's port 6443/TCP", "10.77.0.2:22/TCP"].map(message));
     assert_eq!(plan.routes.len(), 6);
 }
 

@@ -104,7 +104,9 @@ proptest! {
     ) {
         let _network = isolate();
         let (mut objects, mut load_balancers) = (BTreeMap::new(), BTreeSet::new());
-        let mut proxy = Proxy::start(config());
+        let dir = tempfile::tempdir().unwrap();
+        let remembering = || crate::Config { checkpoint_dir: Some(dir.path().to_owned()), ..config() };
+        let mut proxy = Proxy::start(remembering());
         proxy.apply([]);
         for batch in batches {
             for change in batch {
@@ -123,7 +125,7 @@ proptest! {
         let incremental = ruleset();
 
         let full_sync = || {
-            let mut proxy = Proxy::start(config());
+            let mut proxy = Proxy::start(remembering());
             proxy.proxier.cache.set_load_balancers(load_balancers.clone());
             proxy.apply(objects.values().cloned());
             proxy.verify();
@@ -163,7 +165,7 @@ fn any_flush_is_repaired_and_other_tables_cause_no_sync() {
         "nft flush ruleset",
         "nft delete table ip6 skiff-proxy",
         "nft flush table ip skiff-proxy",
-        "nft flush chain ip skiff-proxy nat-output",
+        "nft flush chain ip skiff-proxy dnat-output",
         "nft flush map ip skiff-proxy address-udp-endpoints",
         "nft add table ip skiff-proxy '{ flags dormant; }'",
         "nft delete table ip skiff-proxy; nft add table ip skiff-proxy
@@ -206,7 +208,7 @@ fn no_text_of_an_object_reaches_nft() {
 }
 
 #[test]
-fn the_oldest_service_gets_a_contested_address_and_none_gets_a_cluster_ip() {
+fn the_oldest_service_gets_a_free_address_and_none_gets_a_cluster_ip() {
     let (_network, mut proxy) = (isolate(), Proxy::start(config()));
     let claim = |name, number, ips: &[&str]| {
         let spec = json!({"externalIPs": ips, "ports": [{"name": "tcp", "port": 80}]});
@@ -214,8 +216,7 @@ fn the_oldest_service_gets_a_contested_address_and_none_gets_a_cluster_ip() {
     };
     let serves =
         |ip: &str, number: u8| sh("nft list ruleset").contains(&format!("{ip} . 80 . 0 : 10.42.0.{number} "));
-    proxy.apply(claim("young", 3, &["192.0.2.1"]));
-    proxy.apply(claim("old", 2, &["192.0.2.1", "10.43.0.3"]));
+    proxy.apply(claim("young", 3, &["192.0.2.1"]).chain(claim("old", 2, &["192.0.2.1", "10.43.0.3"])));
     let expected = [
         "old ServiceAddressConflict: 10.43.0.3:80/TCP is not served: Service ns/young has it",
         "young ServiceAddressConflict: 192.0.2.1:80/TCP is not served: Service ns/old has it",
@@ -229,7 +230,7 @@ fn the_oldest_service_gets_a_contested_address_and_none_gets_a_cluster_ip() {
 }
 
 /// An nft that does not know a word, as an old one may not know a statement.
-fn picky_nft(dir: &Path, word: &str) -> PathBuf {
+pub(super) fn picky_nft(dir: &Path, word: &str) -> PathBuf {
     let (picky, nft) = (dir.join("nft"), command::find("nft").unwrap());
     let script = format!("sed s/{word}/==/ | {} \"$@\"", nft.display());
     // A file that this process had open for writing could be busy in a child that another test has forked.

@@ -73,7 +73,9 @@ fn every_frontend_leads_to_the_endpoints_and_only_outsiders_are_masqueraded() {
     }
     assert_eq!(ask(client, Tcp, "192.0.2.2:80").0, 3);
     assert_eq!(ask(client, Tcp, "10.78.0.254:30080").0, 3);
-    assert_refused(None, Tcp, "127.0.0.1:30080");
+    for (protocol, to) in [(Tcp, "127.0.0.1:30080"), (Udp, "127.0.0.2:30080"), (Tcp, "127.0.0.1:80")] {
+        assert_eq!(ask(None, protocol, to).0, 3, "{to}");
+    }
     assert_refused(None, Tcp, "10.77.0.1:80");
 
     proxy.apply(ready("web", &[2]));
@@ -90,7 +92,7 @@ fn every_frontend_leads_to_the_endpoints_and_only_outsiders_are_masqueraded() {
 fn what_leads_nowhere_is_rejected_or_dropped_and_the_nodes_own_ports_stay_open() {
     let (lab, mut proxy) = (Lab::start(), Proxy::start(config()));
     let client = Some(&lab.client);
-    for port in [22, 2222, 30080] {
+    for port in [22, 2222] {
         serve(9, format!("[::]:{port}").parse().unwrap());
     }
     lab.client.script("ip address add 10.43.0.10/32 dev eth0").unwrap();
@@ -116,13 +118,18 @@ fn what_leads_nowhere_is_rejected_or_dropped_and_the_nodes_own_ports_stay_open()
     assert_dropped(None, "10.43.0.99:80");
     assert_eq!(ask(None, Udp, "10.43.0.10:53").0, 10);
 
-    let reserved = "greedy ReservedPort: 10.77.0.254:22/TCP is not served: the node needs that port itself";
-    assert_eq!(proxy.warnings(), [reserved]);
+    let reserved = |protocol| {
+        format!(
+            "greedy ReservedPort: 10.77.0.254:22/{protocol} is not served: the node needs that port itself"
+        )
+    };
+    assert_eq!(proxy.warnings(), ["TCP", "UDP"].map(reserved));
     sh("ip address add 10.79.0.254/32 dev br0");
+    proxy.verify();
     for to in ["10.77.0.254:22", "10.77.0.254:2222", "10.79.0.254:22"] {
         assert_eq!(ask(client, Tcp, to).0, 9, "{to}");
     }
-    assert_eq!(ask(client, Udp, "10.77.0.254:22").0, 2);
+    assert_eq!(ask(client, Udp, "10.79.0.254:22").0, 2);
 }
 
 #[test]
@@ -183,7 +190,6 @@ fn node_ports_follow_the_flags_and_localhost_stays_closed_to_others() {
     let mut config = config();
     let cidrs = ["10.78.0.0/24", "127.0.0.0/8"].map(|cidr| cidr.parse().unwrap());
     config.options.nodeport_addresses = NodePortAddresses::Within(cidrs.to_vec());
-    config.options.localhost_nodeports = true;
     let mut proxy = Proxy::start(config.clone());
     proxy.proxier.cache.set_load_balancers([key("web")].into());
     proxy.apply(with(load_balancer(json!({})), ready("web", &[3])));
@@ -191,7 +197,7 @@ fn node_ports_follow_the_flags_and_localhost_stays_closed_to_others() {
         assert_eq!(ask(from, Tcp, to).0, 3);
     }
     assert_refused(client, Tcp, "10.77.0.254:30080");
-    assert_refused(None, Tcp, "127.0.0.1:80");
+    assert_refused(None, Tcp, "127.0.0.53:80");
     serve(9, "127.0.0.1:9000".parse().unwrap());
     let misrouted = "echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet; ip address del 127.0.0.1/8 dev lo";
     lab.client.script(misrouted).unwrap();
