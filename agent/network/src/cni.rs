@@ -1,9 +1,8 @@
 //! The CNI configuration list, for plugins 1.1 and newer. K3s: `10-flannel.conflist`.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::Path;
+use std::{fs, io};
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
@@ -70,6 +69,14 @@ pub(crate) fn validate(pod_cidrs: &[IpNet]) -> Result<(), Error> {
 fn bridge(config: &Config, mtu: u32) -> Value {
     let ranges: Vec<Value> =
         config.pod_cidrs.iter().map(|cidr| json!([{ "subnet": cidr.trunc().to_string() }])).collect();
+    // As Flannel's plugin: the cluster stays reachable when a VPN or Multus replaces a pod's default route.
+    let covering = config.cluster_cidrs.iter().map(IpNet::trunc).filter(|cidr| {
+        config
+            .pod_cidrs
+            .iter()
+            .any(|own| cidr.contains(own) && (1..own.prefix_len()).contains(&cidr.prefix_len()))
+    });
+    let routes: Vec<Value> = covering.map(|cidr| json!({ "dst": cidr.to_string() })).collect();
     json!({
         "type": "bridge",
         "bridge": BRIDGE,
@@ -79,7 +86,12 @@ fn bridge(config: &Config, mtu: u32) -> Value {
         "hairpinMode": true,
         "ipMasq": false,
         "mtu": mtu,
-        "ipam": { "type": "host-local", "ranges": ranges, "dataDir": config.ipam_dir.to_string_lossy() },
+        "ipam": {
+            "type": "host-local",
+            "ranges": ranges,
+            "routes": routes,
+            "dataDir": config.ipam_dir.to_string_lossy(),
+        },
     })
 }
 
@@ -137,6 +149,11 @@ pub fn configured_pod_cidrs(conf_dir: &Path) -> Vec<IpNet> {
     ranges.filter_map(|range| range[0]["subnet"].as_str()?.parse().ok()).collect()
 }
 
+/// The name of the network in that list. Blocks.
+pub(crate) fn configured_network(conf_dir: &Path) -> Option<String> {
+    Some(read_json(&conf_dir.join(FILE)).ok()?["name"].as_str()?.to_owned())
+}
+
 /// Removes the list, upon which the runtime reports its network not ready. Blocks.
 pub(crate) fn remove(conf_dir: &Path) {
     if let Err(error) = fs::remove_file(conf_dir.join(FILE))
@@ -161,20 +178,7 @@ pub(crate) fn write(config: &Config, mtu: u32, plugins: Plugins) -> Result<(), E
         release_leaked_addresses(&records, || interface::exists(BRIDGE));
     }
     let path = config.cni_conf_dir.join(FILE);
-    let text = format!("{list:#}\n");
-    if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
-        return Ok(());
-    }
-    let replace = || -> io::Result<()> {
-        fs::create_dir_all(&config.cni_conf_dir)?;
-        // The runtime watches the folder, and ignores this extension.
-        let new = path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)
-    };
-    replace().map_err(|source| Error::Write { path, source })
+    crate::replace_file(&path, &format!("{list:#}\n")).map_err(|source| Error::Write { path, source })
 }
 
 /// Where /run survives a reboot, so do host-local's records. Without the bridge no pod has an address.

@@ -6,7 +6,7 @@
 //! cni          the conflist: bridge, host-local, portmap, bandwidth
 //! interface    the node's interface and its MTU
 //! sysctl       forwarding, and netfilter on the bridge
-//! firewall     masquerade, and forwarding past a DROP policy
+//! firewall     masquerade, pod traffic past a host firewall, hostPorts after a flush
 //! problem      what is reported in node events
 //! vip          an address that moves between hosts
 //! ```
@@ -24,7 +24,7 @@ mod sysctl;
 mod testing;
 pub mod vip;
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -34,6 +34,7 @@ use tokio::task::JoinSet;
 
 pub use self::cni::configured_pod_cidrs;
 use self::problem::Problem;
+pub use self::sysctl::prepare_host;
 
 /// The largest `--flannel-conf` or `--flannel-cni-conf`.
 const MAX_CONF: u64 = 64 << 10;
@@ -145,6 +146,7 @@ impl PodNetwork {
 
         let mut resync = JoinSet::new();
         resync.spawn(firewall.resync(report));
+        resync.spawn(sysctl::resync(config.pod_cidrs.clone(), interface.name));
         Ok(PodNetwork { _resync: resync, problems })
     }
 }
@@ -157,6 +159,22 @@ fn read_json(path: &Path) -> io::Result<serde_json::Value> {
         return Err(io::Error::other(format!("larger than {} KiB", MAX_CONF >> 10)));
     }
     Ok(serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes))?)
+}
+
+/// Replaces a file atomically and durably, unless it has that text. Blocks.
+fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+    if std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+        return Ok(());
+    }
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    std::fs::create_dir_all(dir)?;
+    // The runtime watches the directory of CNI configurations, and ignores this extension.
+    let new = path.with_extension("new");
+    let mut file = std::fs::File::create(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    std::fs::rename(&new, path)?;
+    std::fs::File::open(dir)?.sync_all()
 }
 
 /// Runs file operations off the async workers.

@@ -16,6 +16,8 @@ const MAX_EVENTS: usize = 5;
 /// The reason of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
+    ServiceProxyFailed,
+    NodeAddressMissing,
     OverlayUnsupported,
     OverlayFailed,
     OverlayPortClosed,
@@ -23,12 +25,24 @@ pub(crate) enum Reason {
     InvalidOverlayConfig,
     HostFirewallDrops,
     MasqueradeFailed,
+    HostPortsFailed,
     InvalidOverlayPeer,
 }
 
 impl Reason {
+    /// Whether some of this node's traffic is lost for it.
+    pub(crate) fn degrades(self) -> bool {
+        !matches!(
+            self,
+            Reason::InvalidOverlayConfig | Reason::InvalidOverlayPeer | Reason::OverlayUnsupported
+        )
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Reason::ServiceProxyFailed => "ServiceProxyFailed",
+            Reason::NodeAddressMissing => "NodeAddressMissing",
+            Reason::HostPortsFailed => "HostPortsFailed",
             Reason::OverlayUnsupported => "OverlayUnsupported",
             Reason::OverlayFailed => "OverlayFailed",
             Reason::OverlayPortClosed => "OverlayPortClosed",
@@ -75,7 +89,10 @@ impl Reporter {
         problems.retain(|problem| !self.reported.contains_key(problem));
         for problem in problems.into_iter().take(MAX_EVENTS) {
             // The firewall logs its own, since it also runs without a reporter.
-            if !matches!(problem.reason, Reason::HostFirewallDrops | Reason::MasqueradeFailed) {
+            if !matches!(
+                problem.reason,
+                Reason::HostFirewallDrops | Reason::MasqueradeFailed | Reason::HostPortsFailed
+            ) {
                 tracing::warn!(reason = problem.reason.name(), "{}", problem.message);
             }
             self.recorder.warning(&self.node, problem.reason.name(), &problem.message);

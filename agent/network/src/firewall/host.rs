@@ -1,5 +1,5 @@
-//! Lets pod traffic pass the host's nftables chains that drop by default: all that is forwarded, and DNS
-//! queries to the node.
+//! Lets pod traffic pass the host's nftables chains that drop by default: all that is forwarded, and that
+//! between the node and its own pods.
 //!
 //! An accept ends only its own base chain, so each such chain gets rules of ours. They go last, or before
 //! a rule that drops everything, so the administrator's explicit drops still hold. nft is spoken to in JSON:
@@ -15,6 +15,7 @@ use skiff_nftables::command::{CommandError, run};
 use tracing::info;
 
 use super::Family;
+use super::firewalld::{self, Firewalld};
 use crate::problem::{Problem, Reason};
 
 /// The comment of our rules, by which the killall script knows them too.
@@ -80,22 +81,29 @@ async fn list(nft: &Path, what: Value) -> Result<Vec<Item>, CommandError> {
 }
 
 /// Makes our rules those for `families`; answers the chains where that fails.
-pub(super) async fn accept(nft: &Path, families: &[Family]) -> Vec<Problem> {
+pub(super) async fn accept(nft: &Path, firewalld: Option<&Firewalld>, families: &[Family]) -> Vec<Problem> {
     let chains = list(nft, json!({"chains": {}})).await.unwrap_or_default();
     let chains = chains.into_iter().filter_map(|item| item.chain).filter(|chain| {
-        matches!(chain.hook.as_deref(), Some("forward" | "input"))
+        matches!(chain.hook.as_deref(), Some("forward" | "input" | "output"))
             && chain.kind.as_deref() == Some("filter")
             && ["ip", "ip6", "inet"].contains(&chain.family.as_str())
             && !chain.table.starts_with("skiff")
     });
     let mut problems = Vec::new();
+    let mut is_zoned = false;
     for chain in chains.take(MAX_CHAINS) {
         let families =
             families.iter().filter(|family| chain.family == "inet" || chain.family == family.nft_name);
         let cidrs: Vec<IpNet> = families.clone().flat_map(|family| family.cidrs.clone()).collect();
-        let wanted = families.flat_map(|family| rules_for(family, &chain)).collect();
+        let mut wanted: Vec<_> = families.flat_map(|family| rules_for(family, &chain)).collect();
+        if let Some(firewalld) = firewalld.filter(|_| chain.table == firewalld::TABLE) {
+            wanted.clear();
+            if !std::mem::replace(&mut is_zoned, true) {
+                problems.extend(trust(firewalld, unnamed(nft, &chain, &cidrs).await).await);
+            }
+        }
         if let Err(error) = mend(nft, &chain, wanted).await
-            && !is_provided_for(nft, &chain, &cidrs).await
+            && !unnamed(nft, &chain, &cidrs).await.is_empty()
         {
             let Chain { family, table, name, .. } = &chain;
             let message = format!(
@@ -108,6 +116,18 @@ pub(super) async fn accept(nft: &Path, families: &[Family]) -> Vec<Problem> {
     problems
 }
 
+async fn trust(firewalld: &Firewalld, cidrs: Vec<IpNet>) -> Option<Problem> {
+    for cidr in cidrs {
+        if let Err(error) = firewalld.trust(cidr).await {
+            let message = format!(
+                "firewalld drops pod traffic, and {cidr} cannot be added to its zone trusted: {error}"
+            );
+            return Some(Problem::new(Reason::HostFirewallDrops, message));
+        }
+    }
+    None
+}
+
 /// The statements of each rule, as nft lists them.
 fn rules_for(family: &Family, chain: &Chain) -> Vec<Vec<Value>> {
     let is = |protocol: &str, field: &str, value: Value| json!({"match": {"op": "==", "left": {"payload": {"protocol": protocol, "field": field}}, "right": value}});
@@ -115,6 +135,13 @@ fn rules_for(family: &Family, chain: &Chain) -> Vec<Vec<Value>> {
     if chain.hook.as_deref() == Some("forward") {
         let both = |cidr| ["saddr", "daddr"].map(|field| vec![is(ip, field, prefix(cidr)), accept()]);
         return family.cidrs.iter().flat_map(both).collect();
+    }
+    let own_pods = |interface: &str, field: &str| -> Vec<Value> {
+        let on = |name| json!({"match": {"op": "==", "left": {"meta": {"key": interface}}, "right": name}});
+        family.bridge.map(on).into_iter().chain([is(ip, field, prefix(&family.pod_cidr)), accept()]).collect()
+    };
+    if chain.hook.as_deref() == Some("output") {
+        return vec![own_pods("oifname", "daddr")];
     }
     let query = |(cidr, dns, protocol): (IpNet, IpAddr, &str)| {
         vec![
@@ -124,7 +151,7 @@ fn rules_for(family: &Family, chain: &Chain) -> Vec<Vec<Value>> {
             accept(),
         ]
     };
-    family.dns_queries().map(query).collect()
+    family.dns_queries().map(query).chain([own_pods("iifname", "saddr")]).collect()
 }
 
 fn prefix(cidr: &IpNet) -> Value {
@@ -174,11 +201,15 @@ async fn mend(nft: &Path, chain: &Chain, mut wanted: Vec<Vec<Value>>) -> Result<
     Ok(())
 }
 
-/// Whether a table that only its owner may change, such as firewalld's, has rules that name the CIDRs.
-async fn is_provided_for(nft: &Path, chain: &Chain, cidrs: &[IpNet]) -> bool {
+/// The CIDRs of which no rule of the administrator's in a chain's table names a part.
+async fn unnamed(nft: &Path, chain: &Chain, cidrs: &[IpNet]) -> Vec<IpNet> {
     let items = list(nft, json!({"table": {"family": chain.family, "name": chain.table}})).await;
-    let rules: Vec<Rule> = items.unwrap_or_default().into_iter().filter_map(|item| item.rule).collect();
-    let names =
-        |rule: &Rule, cidr| rule.expr.iter().any(|statement| statement["match"]["right"] == prefix(cidr));
-    cidrs.iter().all(|cidr| rules.iter().any(|rule| names(rule, cidr)))
+    let rules =
+        items.unwrap_or_default().into_iter().filter_map(|item| item.rule).filter(|rule| !rule.is_ours());
+    let network = |statement: Value| {
+        let prefix = &statement["match"]["right"]["prefix"];
+        format!("{}/{}", prefix["addr"].as_str()?, prefix["len"]).parse().ok()
+    };
+    let named: Vec<IpNet> = rules.flat_map(|rule| rule.expr).filter_map(network).collect();
+    cidrs.iter().filter(|cidr| !named.iter().any(|part| cidr.contains(part))).copied().collect()
 }

@@ -8,7 +8,7 @@ use skiff_nftables::command::{self, CommandError, run};
 /// iptables or ip6tables, with its `-restore`.
 #[derive(Clone, Debug)]
 pub(crate) struct Iptables {
-    program: PathBuf,
+    pub(super) program: PathBuf,
     restore: PathBuf,
 }
 
@@ -28,7 +28,7 @@ impl Iptables {
         default.into_iter().chain(legacy).collect()
     }
 
-    async fn run(&self, table: &str, args: &[&str]) -> Result<String, CommandError> {
+    pub(super) async fn run(&self, table: &str, args: &[&str]) -> Result<String, CommandError> {
         run(&self.program, &[&["-w", "-t", table], args].concat(), "").await
     }
 }
@@ -48,6 +48,11 @@ pub(super) fn legacy_tables(ipv4: bool) -> String {
 /// Whether a line of `iptables -S` drops every packet.
 fn is_catch_all(line: &str) -> bool {
     matches!(line.split(' ').collect::<Vec<_>>()[..], ["-A", _, "-j", "DROP" | "REJECT", ..])
+}
+
+/// Whether a line leads to where ufw logs, and then rejects, what no rule has accepted.
+fn is_ufw_default(line: &str) -> bool {
+    [" -j ufw-after-logging-", " -j ufw6-after-logging-"].iter().any(|jump| line.contains(jump))
 }
 
 fn rules(listed: &str) -> Vec<&str> {
@@ -96,8 +101,10 @@ impl Chain {
             run(&iptables.restore, &["-w", "--noflush"], &input).await?;
         }
         let parent = iptables.run(self.table, &["-S", self.parent]).await?;
-        let reachable: Vec<&str> =
-            rules(&parent).into_iter().take_while(|rule| !is_catch_all(rule)).collect();
+        let reachable: Vec<&str> = rules(&parent)
+            .into_iter()
+            .take_while(|rule| !is_catch_all(rule) && !is_ufw_default(rule))
+            .collect();
         if reachable.contains(&format!("-A {} -j {name}", self.parent).as_str()) {
             return Ok(differs);
         }

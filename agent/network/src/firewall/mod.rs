@@ -1,9 +1,11 @@
-//! Masquerades what leaves the cluster CIDR, and lets pod traffic pass a policy of DROP,
+//! Masquerades what leaves or enters the cluster CIDR, and lets pod traffic pass a policy of DROP,
 //! which Docker and ufw set. Flannel: `pkg/trafficmngr`.
 //!
 //! Our own tables and chains are replaced in one transaction, and only where they differ.
 
+mod firewalld;
 mod host;
+mod host_ports;
 mod iptables;
 #[cfg(test)]
 mod tests;
@@ -13,16 +15,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ipnet::IpNet;
-use skiff_nftables::command::{self, CommandError, run};
+use skiff_nftables::Nft;
+use skiff_nftables::command::{CommandError, run};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use self::firewalld::Firewalld;
+use self::host_ports::HostPorts;
 use self::iptables::{Chain, Iptables};
+use crate::cni::BRIDGE;
 use crate::problem::{Problem, Reason};
 use crate::{Config, blocking};
 
-/// How often the rules are looked for; a reload of the host's firewall flushes them.
-const RESYNC: Duration = Duration::from_secs(10);
+/// How often the ruleset's generation is read; a reload of the host's firewall flushes our rules.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after a pass, since each change of a Service raises the generation too.
+const PAUSE: Duration = Duration::from_secs(8);
+/// The packet mark of what the service proxy masquerades.
+const PROXY_MARK: &str = "0x4000";
 const NFT_TABLE: &str = "skiff";
 
 /// The tools that are installed.
@@ -31,13 +41,15 @@ pub(crate) struct Tools {
     pub(crate) nft: Option<PathBuf>,
     pub(crate) iptables: Option<Iptables>,
     ip6tables: Option<Iptables>,
+    firewalld: Option<Firewalld>,
 }
 
 impl Tools {
     /// Blocks.
     pub(crate) fn find() -> Tools {
         Tools {
-            nft: command::find("nft"),
+            nft: Nft::find().map(Nft::into_path),
+            firewalld: Firewalld::find(),
             iptables: Iptables::find("iptables"),
             ip6tables: Iptables::find("ip6tables"),
         }
@@ -65,6 +77,9 @@ struct Family {
     nft_name: &'static str,
     multicast: &'static str,
     cidrs: Vec<IpNet>,
+    pod_cidr: IpNet,
+    /// Where the node's pods are; not known of a user's CNI configuration.
+    bridge: Option<&'static str>,
     local_dns: Vec<IpAddr>,
 }
 
@@ -72,40 +87,78 @@ impl Family {
     /// `None` where the node has no pods of the family.
     fn of(config: &Config, ipv4: bool) -> Option<Family> {
         let is_ours = |cidr: &&IpNet| cidr.addr().is_ipv4() == ipv4;
-        config.pod_cidrs.iter().find(is_ours)?;
+        let pod_cidr = config.pod_cidrs.iter().find(is_ours)?.trunc();
+        let bridge = config.cni_conf.is_none().then_some(BRIDGE);
         let cidrs = config.pod_cidrs.iter().chain(&config.cluster_cidrs).filter(is_ours).copied().collect();
         let (nft_name, multicast) = if ipv4 { ("ip", "224.0.0.0/4") } else { ("ip6", "ff00::/8") };
         let local_dns = config.local_dns.iter().filter(|ip| ip.is_ipv4() == ipv4).copied().collect();
-        Some(Family { ipv4, local_dns, nft_name, multicast, cidrs: IpNet::aggregate(&cidrs) })
+        Some(Family {
+            ipv4,
+            pod_cidr,
+            bridge,
+            local_dns,
+            nft_name,
+            multicast,
+            cidrs: IpNet::aggregate(&cidrs),
+        })
     }
 
-    /// The destinations that see a pod's own address.
-    fn exempt(&self) -> impl Iterator<Item = String> {
-        self.cidrs.iter().map(IpNet::to_string).chain([self.multicast.to_owned()])
+    /// The destinations that see every client's own address.
+    fn exempt(&self) -> [String; 2] {
+        [self.pod_cidr.to_string(), self.multicast.to_owned()]
     }
 
+    /// The sources and destinations of traffic between pods.
+    fn internal(&self) -> impl Iterator<Item = (&IpNet, &IpNet)> {
+        self.cidrs.iter().flat_map(|from| self.cidrs.iter().map(move |to| (from, to)))
+    }
+
+    /// What an outsider sends to another node's pod is masqueraded too, or the answer would take another way.
     fn nft_masquerade(&self) -> String {
         let ip = self.nft_name;
-        let exempt = self.exempt().map(|cidr| format!("    {ip} daddr {cidr} return\n"));
-        let masquerade =
-            self.cidrs.iter().map(|cidr| format!("    {ip} saddr {cidr} masquerade fully-random\n"));
+        // The proxy clears its mark, which an encapsulated packet would inherit.
+        let mut rules = vec![format!("meta mark & {PROXY_MARK} != 0 return")];
+        rules.extend(self.exempt().map(|cidr| format!("{ip} daddr {cidr} return")));
+        rules.extend(self.internal().map(|(from, to)| format!("{ip} saddr {from} {ip} daddr {to} return")));
+        for cidr in &self.cidrs {
+            rules.extend(["saddr", "daddr"].map(|end| format!("{ip} {end} {cidr} masquerade fully-random")));
+        }
         format!(
-            "{}table {ip} {NFT_TABLE} {{\n  chain postrouting {{\n    \
-             type nat hook postrouting priority 100; policy accept;\n{}  }}\n}}\n",
+            "{}table {ip} {NFT_TABLE} {{\nchain postrouting {{\n\
+             type nat hook postrouting priority 100; policy accept;\n{}\n}}\n}}\n",
             skiff_nftables::delete_table(ip, NFT_TABLE),
-            exempt.chain(masquerade).collect::<String>(),
+            rules.join("\n"),
         )
     }
 
     fn iptables_masquerade(&self) -> Chain {
-        let exempt = self.exempt().map(|cidr| format!("-d {cidr} -j RETURN"));
-        let masquerade = self.cidrs.iter().map(|cidr| format!("-s {cidr} -j MASQUERADE --random-fully"));
-        Chain::postrouting(exempt.chain(masquerade).collect())
+        let mut rules = vec![format!("-m mark --mark {PROXY_MARK}/{PROXY_MARK} -j RETURN")];
+        rules.extend(self.exempt().map(|cidr| format!("-d {cidr} -j RETURN")));
+        rules.extend(self.internal().map(|(from, to)| format!("-s {from} -d {to} -j RETURN")));
+        for cidr in &self.cidrs {
+            rules.extend(["-s", "-d"].map(|end| format!("{end} {cidr} -j MASQUERADE --random-fully")));
+        }
+        Chain::postrouting(rules)
     }
 
     fn iptables_forward(&self) -> Chain {
         let accept = |cidr| [format!("-s {cidr} -j ACCEPT"), format!("-d {cidr} -j ACCEPT")];
-        Chain::filter("FORWARD", self.cidrs.iter().flat_map(accept).collect())
+        // As KUBE-FORWARD, for an endpoint that is no pod.
+        let services = [
+            format!("-m mark --mark {PROXY_MARK}/{PROXY_MARK} -j ACCEPT"),
+            "-m conntrack --ctstate DNAT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT".to_owned(),
+        ];
+        Chain::filter("FORWARD", self.cidrs.iter().flat_map(accept).chain(services).collect())
+    }
+
+    /// Accepts the node's own pods, as kube-router does in K3s.
+    fn iptables_own_pods(&self, address: &str, interface: &str) -> String {
+        let interface = self.bridge.map(|name| format!(" {interface} {name}")).unwrap_or_default();
+        format!("{address} {}{interface} -j ACCEPT", self.pod_cidr)
+    }
+
+    fn iptables_output(&self) -> Chain {
+        Chain::filter("OUTPUT", vec![self.iptables_own_pods("-d", "-o")])
     }
 
     /// The source, destination and protocol of DNS queries that the node answers.
@@ -118,7 +171,10 @@ impl Family {
         let accept = |(cidr, dns, protocol)| {
             format!("-s {cidr} -d {} -p {protocol} -m {protocol} --dport 53 -j ACCEPT", IpNet::from(dns))
         };
-        Chain::filter("INPUT", self.dns_queries().map(accept).collect())
+        Chain::filter(
+            "INPUT",
+            self.dns_queries().map(accept).chain([self.iptables_own_pods("-s", "-i")]).collect(),
+        )
     }
 
     /// Whether it had to write the table.
@@ -141,6 +197,7 @@ pub(crate) struct Firewall {
     tools: Tools,
     families: Vec<Family>,
     ipv6_masquerade: bool,
+    host_ports: HostPorts,
     /// What the last pass found; `None` before the first.
     problems: Option<Vec<Problem>>,
 }
@@ -152,7 +209,13 @@ impl Firewall {
         if !config.ipv6_masquerade && families.iter().any(|family| !family.ipv4) {
             tools.remove_masquerade(false).await;
         }
-        Firewall { tools, families, ipv6_masquerade: config.ipv6_masquerade, problems: None }
+        Firewall {
+            tools,
+            families,
+            host_ports: HostPorts::new(config),
+            ipv6_masquerade: config.ipv6_masquerade,
+            problems: None,
+        }
     }
 
     /// Applies what is missing, and answers what the tools do not allow.
@@ -169,10 +232,10 @@ impl Firewall {
             let ipv4 = family.ipv4;
             let default = self.tools.iptables(ipv4).cloned();
             for iptables in blocking(move || Iptables::in_use(ipv4, default)).await {
-                for chain in [family.iptables_forward(), family.iptables_input()] {
+                for chain in [family.iptables_forward(), family.iptables_input(), family.iptables_output()] {
                     // Docker may set the policy of FORWARD at any time, so that chain is always kept.
                     let is_needed = chain.is_needed(&iptables).await;
-                    if !is_needed && chain.parent == "INPUT" {
+                    if !is_needed && chain.parent != "FORWARD" {
                         continue;
                     }
                     match chain.ensure(&iptables).await {
@@ -190,8 +253,9 @@ impl Firewall {
             }
         }
         if let Some(nft) = &self.tools.nft {
-            problems.extend(host::accept(nft, &self.families).await);
+            problems.extend(host::accept(nft, self.tools.firewalld.as_ref(), &self.families).await);
         }
+        problems.extend(self.host_ports.reconcile(&self.tools).await);
         let before = self.problems.replace(problems.clone());
         if changed && before.is_some() {
             info!("restored firewall rules of the pod network");
@@ -227,14 +291,17 @@ impl Firewall {
     pub(crate) async fn resync(mut self, report: watch::Sender<Vec<Problem>>) {
         let mut settled = None;
         loop {
-            tokio::time::sleep(RESYNC).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let generation = blocking(generation).await;
             if generation.is_some() && generation == settled {
                 continue;
             }
+            // A firewall may have been installed since.
+            self.tools = blocking(Tools::find).await;
             let problems = self.reconcile().await;
             settled = generation.filter(|_| problems.is_empty());
             report.send_if_modified(|old| std::mem::replace(old, problems.clone()) != problems);
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
@@ -252,12 +319,15 @@ pub(crate) async fn remove() {
         tools.remove_masquerade(ipv4).await;
         let default = tools.iptables(ipv4).cloned();
         for iptables in blocking(move || Iptables::in_use(ipv4, default)).await {
-            for parent in ["FORWARD", "INPUT"] {
+            for parent in ["FORWARD", "INPUT", "OUTPUT"] {
                 Chain::filter(parent, Vec::new()).remove(&iptables).await;
             }
         }
     }
     if let Some(nft) = &tools.nft {
-        host::accept(nft, &[]).await;
+        host::accept(nft, None, &[]).await;
+    }
+    if let Some(firewalld) = &tools.firewalld {
+        firewalld.withdraw().await;
     }
 }

@@ -8,24 +8,73 @@ fn config() -> Config {
     config
 }
 
+/// A node between its pod, another node's pod and an outsider.
+fn network() -> [Netns; 4] {
+    let all = [(); 4].map(|()| Netns::new());
+    for ((name, net), other) in
+        [("cni0", "10.42.3"), ("remote", "10.42.4"), ("lan", "10.77.0")].iter().zip(&all[1..])
+    {
+        all[0].cable(name, &format!("{net}.1/24"), other, &format!("{net}.2/24"));
+        other.sh(&format!("ip route add default via {net}.1"));
+    }
+    all[0].sh("echo 1 >/proc/sys/net/ipv4/ip_forward");
+    all
+}
+
+fn reconcile(node: &Netns, tools: Tools) -> Vec<Problem> {
+    node.block_on(async { Firewall::new(&config(), tools).await.reconcile().await })
+}
+
+/// The host's, without its firewalld.
+fn tools() -> Tools {
+    Tools { firewalld: None, ..Tools::find() }
+}
+
 #[test]
-fn only_what_leaves_the_cluster_is_masqueraded() {
-    let family = Family::of(&config(), true).unwrap();
-    let script = family.nft_masquerade();
-    let rules: Vec<&str> = script.lines().map(str::trim).filter(|line| line.starts_with("ip ")).collect();
-    let expected = [
-        "ip daddr 10.42.0.0/16 return",
-        "ip daddr 224.0.0.0/4 return",
-        "ip saddr 10.42.0.0/16 masquerade fully-random",
-    ];
-    assert_eq!(rules, expected);
-    assert!(script.starts_with("add table ip skiff\ndelete table ip skiff\n"), "{script}");
-    assert_eq!(
-        family.iptables_masquerade().restore_input(),
-        "*nat\n:SKIFF-POSTROUTING - [0:0]\n-A SKIFF-POSTROUTING -d 10.42.0.0/16 -j RETURN\n\
-             -A SKIFF-POSTROUTING -d 224.0.0.0/4 -j RETURN\n\
-             -A SKIFF-POSTROUTING -s 10.42.0.0/16 -j MASQUERADE --random-fully\nCOMMIT\n"
-    );
+fn what_leaves_the_cluster_or_enters_it_for_another_node_is_masqueraded() {
+    for tools in [tools(), Tools { nft: None, ..tools() }] {
+        let [node, pod, remote, outsider] = network();
+        assert_eq!(reconcile(&node, tools), []);
+        assert_eq!(pod.source_seen_by(&remote, "10.42.4.2"), "10.42.3.2");
+        assert_eq!(remote.source_seen_by(&pod, "10.42.3.2"), "10.42.4.2");
+        assert_eq!(pod.source_seen_by(&outsider, "10.77.0.2"), "10.77.0.1");
+        assert_eq!(outsider.source_seen_by(&pod, "10.42.3.2"), "10.77.0.2");
+        assert_eq!(outsider.source_seen_by(&remote, "10.42.4.2"), "10.42.4.1");
+    }
+}
+
+#[test]
+fn pods_are_accepted_after_the_rules_of_ufw_and_before_its_default() {
+    let [node, pod, ..] = network();
+    node.sh("for c in before after-logging reject; do iptables -N ufw-$c-input; iptables -A INPUT -j ufw-$c-input; done
+             iptables -A ufw-before-input -p udp --dport 23 -j DROP
+             iptables -A ufw-reject-input -j REJECT; iptables -P INPUT DROP");
+    assert_eq!(reconcile(&node, tools()), []);
+    pod.source_seen_by(&node, "10.77.0.1");
+    assert_eq!(pod.exchange(&node, "10.77.0.1", 23, 100), None);
+}
+
+#[test]
+fn firewalld_is_asked_once_after_each_reload_unless_the_administrator_has_decided() {
+    let (node, dir) = (Netns::new(), tempfile::tempdir().unwrap());
+    let firewalld =
+        Firewalld { program: dir.path().join("firewall-cmd"), record: dir.path().join("sources") };
+    let program = firewalld.program.display();
+    node.sh(&format!(
+        r#"printf '#!/bin/sh\necho "$@" >>$0.log; nft insert rule inet firewalld c ip saddr ${{2#*=}} accept' >{program}
+           chmod +x {program}"#
+    ));
+    for rule in ["", "ip saddr 10.42.3.0/24 drop;", ""] {
+        node.sh(&format!(
+            "nft 'flush ruleset; table inet firewalld {{ chain c {{ type filter hook input priority 10; {rule} reject; }}; }}'"
+        ));
+        for _ in 0..2 {
+            assert_eq!(reconcile(&node, Tools { firewalld: Some(firewalld.clone()), ..tools() }), []);
+        }
+    }
+    node.block_on(firewalld.withdraw());
+    let calls = ["add", "add", "remove"].map(|verb| format!("--zone=trusted --{verb}-source=10.42.0.0/16\n"));
+    assert_eq!(node.sh(&format!("cat {program}.log")), calls.concat());
 }
 
 #[test]
@@ -39,29 +88,28 @@ const HOST_FIREWALL: &str = r#"
       chain by-policy { type filter hook forward priority 0; policy drop; ip saddr 192.0.2.1 drop; }
       chain by-rule { type filter hook forward priority 5; counter reject; }
       chain in { type filter hook input priority 0; policy drop; }
+      chain out { type filter hook output priority 0; policy drop; oifname lan accept; }
       chain open { type filter hook forward priority 9; }
     }
 END
     iptables-nft -A FORWARD -j REJECT
     iptables-nft -P INPUT DROP
+    iptables-legacy -A OUTPUT -o lan -j ACCEPT; iptables-legacy -P OUTPUT DROP
     iptables-legacy -P FORWARD DROP"#;
 
 #[test]
 fn pods_pass_every_default_drop_but_no_explicit_one_and_a_restart_changes_nothing() {
-    let [router, pod, remote] = [(); 3].map(|()| Netns::new());
-    router.cable("pod", "10.42.3.1/24", &pod, "10.42.3.2/24");
-    router.cable("remote", "10.42.4.1/24", &remote, "10.42.4.2/24");
-    pod.sh("ip route add default via 10.42.3.1");
-    remote.sh("ip route add default via 10.42.4.1");
-    router.sh(&format!("echo 1 >/proc/sys/net/ipv4/ip_forward\n{HOST_FIREWALL}"));
+    let [router, pod, remote, outsider] = network();
+    router.sh(HOST_FIREWALL);
     let rules = || router.sh("nft -s -a list ruleset 2>&1; iptables-legacy -S");
-    let start = || router.block_on(async { Firewall::new(&config(), Tools::find()).await.reconcile().await });
+    let start = || reconcile(&router, tools());
     assert_eq!(pod.exchange(&remote, "10.42.4.2", 0, 100), None);
 
     assert_eq!(start(), []);
     assert_eq!(pod.source_seen_by(&remote, "10.42.4.2"), "10.42.3.2");
     assert!(pod.exchange(&router, "10.42.3.1", 53, 100).is_some());
-    assert!(pod.exchange(&router, "10.42.3.1", 54, 100).is_none());
+    pod.source_seen_by(&router, "10.77.0.1");
+    assert!(outsider.exchange(&router, "10.77.0.1", 0, 100).is_none());
     let first = rules();
     assert!(first.find("192.0.2.1 drop").unwrap() < first.find("comment \"skiff\"").unwrap(), "{first}");
     assert!(!router.sh("nft list chain inet host open").contains("skiff"));

@@ -25,6 +25,8 @@ use crate::problem::{Problem, Reason};
 /// The alias of our devices, which tells them from those of a real Flannel. The killall script reads it too.
 const ALIAS: &str = "skiff";
 const MIN_IPV6_MTU: u32 = 1280;
+/// After any route of the administrator's.
+const SERVICE_ROUTE_METRIC: u32 = 65_535;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -129,7 +131,14 @@ pub(super) fn apply(settings: &Settings, conf: &Conf, leases: &Leases) -> Result
             done => done?,
         }
     }
-    let Pass { routes, mut applied, .. } = pass;
+    let Pass { mut routes, mut applied, .. } = pass;
+    routes.extend(service_routes(host, settings));
+    let is_missing =
+        |ip: &&IpAddr| !ip.is_loopback() && host.addresses.iter().all(|own| own.net.addr() != **ip);
+    if let Some(ip) = settings.pods.node_ips.iter().find(is_missing) {
+        let message = format!("No interface of this host has the node's address {ip}");
+        applied.problems.push(Problem::new(Reason::NodeAddressMissing, message));
+    }
     if applied.pod_mtu < MIN_IPV6_MTU && leases.own.iter().any(|own| own.cidr.addr().is_ipv6()) {
         return Err(Failure::Mtu(applied.pod_mtu));
     }
@@ -160,6 +169,18 @@ pub(super) fn apply(settings: &Settings, conf: &Conf, leases: &Leases) -> Result
             .push(Problem::new(Reason::OverlayFailed, format!("Cannot set the MTU of cni0: {error}")));
     }
     Ok(applied)
+}
+
+/// Without a default route, the host's own connections to a cluster IP would fail before they are translated.
+fn service_routes(host: &Host, settings: &Settings) -> Vec<Route> {
+    let Some(bridge) = host.link(BRIDGE).filter(|bridge| bridge.up) else { return Vec::new() };
+    let needs_route = |cidr: &IpNet| {
+        let mut sources = host.addresses.iter().filter(|address| address.link == bridge.index);
+        sources.any(|address| address.net.addr().is_ipv4() == cidr.addr().is_ipv4())
+            && !host.routes.iter().any(|route| route.destination.contains(cidr))
+    };
+    let route = |cidr| Route { metric: SERVICE_ROUTE_METRIC, ..Route::new(cidr, None, Some(bridge.index)) };
+    settings.service_cidrs.iter().map(IpNet::trunc).filter(needs_route).map(route).collect()
 }
 
 /// Removes our devices and routes, and those alone: a real Flannel may be running. Blocks.

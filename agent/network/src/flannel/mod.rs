@@ -4,7 +4,7 @@
 //! conf         the backend and --flannel-conf
 //! lease        the annotations of Nodes
 //! dataplane    one pass over the kernel: underlay, vxlan, wireguard, routes, pod_mtu
-//! node         writes this node's annotations and NetworkUnavailable
+//! node         writes this node's annotations and conditions
 //! probe        finds closed ports and wrong MTUs, by icmp
 //! ```
 
@@ -16,6 +16,7 @@ mod node;
 mod pod_mtu;
 mod probe;
 mod routes;
+mod subnet_file;
 #[cfg(test)]
 mod tests;
 mod underlay;
@@ -29,6 +30,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use skiff_kube::Api;
 use skiff_kube::core::{Node, ObjectReference};
 use skiff_kube::events::Recorder;
@@ -71,13 +73,30 @@ pub struct Settings {
     pub external_ips: Vec<IpAddr>,
     /// Where the runtime mounts the network namespaces of pods.
     pub netns_dir: PathBuf,
+    /// Where Flannel's `subnet.env` is written.
+    pub subnet_file: Option<PathBuf>,
+    /// The service proxy's ranges, which get a route while the host has none for them.
+    pub service_cidrs: Vec<IpNet>,
+    /// Why the service proxy can program no Service. That makes the node's network unavailable too.
+    pub proxy_failure: watch::Receiver<Option<String>>,
 }
 
 impl Settings {
     /// The defaults for a node.
     pub fn new(node_name: String, backend: String, pods: Config, key_file: PathBuf) -> Settings {
         let netns_dir = "/var/run/netns".into();
-        Settings { node_name, backend, pods, key_file, conf_file: None, external_ips: Vec::new(), netns_dir }
+        Settings {
+            node_name,
+            backend,
+            pods,
+            key_file,
+            conf_file: None,
+            external_ips: Vec::new(),
+            netns_dir,
+            subnet_file: None,
+            service_cidrs: Vec::new(),
+            proxy_failure: watch::channel(None).1,
+        }
     }
 }
 
@@ -98,6 +117,7 @@ pub async fn run(
         settings: Arc::new(settings),
         reporter: Reporter::new(recorder, subject),
         status,
+        state: None,
         targets,
         pods: None,
     };
@@ -127,10 +147,39 @@ pub async fn remove(api: Api<Node>, mut node: watch::Receiver<Option<Arc<Node>>>
     }
 }
 
+/// For `--flannel-backend=none`: reports a failure of the service proxy in the Node's condition NetworkDegraded.
+pub async fn report_proxy_failure(
+    api: Api<Node>,
+    nodes: &SharedInformer<Node>,
+    node_name: &str,
+    mut failure: watch::Receiver<Option<String>>,
+) -> Infallible {
+    let (status, published) = watch::channel(None);
+    let mut publishing = std::pin::pin!(node::publish(api, nodes, node_name, published));
+    loop {
+        status.send_replace(Some(Status {
+            degraded: proxy_problem(&failure),
+            is_external: true,
+            ..Status::default()
+        }));
+        tokio::select! {
+            never = &mut publishing => return never,
+            Ok(()) = failure.changed() => {}
+        }
+    }
+}
+
+fn proxy_problem(failure: &watch::Receiver<Option<String>>) -> Option<Problem> {
+    let message = format!("Services do not work on this node: {}", failure.borrow().as_ref()?);
+    Some(Problem::new(Reason::ServiceProxyFailed, message))
+}
+
 struct Overlay {
     settings: Arc<Settings>,
     reporter: Reporter,
     status: watch::Sender<Option<Status>>,
+    /// What the last pass has found.
+    state: Option<Status>,
     targets: watch::Sender<Vec<Target>>,
     /// The pod network, and what it was set up with.
     pods: Option<(Config, PodNetwork)>,
@@ -149,6 +198,7 @@ impl Overlay {
         let monitor =
             Monitor::open().inspect_err(|error| warn!(%error, "cannot watch links and routes")).ok();
         let (mut applied, mut problems, mut due) = (None, Vec::new(), Instant::now());
+        let mut proxy_failure = self.settings.proxy_failure.clone();
         loop {
             let settings = &self.settings;
             let leases =
@@ -169,6 +219,11 @@ impl Overlay {
             let mut firewall = self.pods.as_mut().map(|(_, pods)| &mut pods.problems);
             let mut all = [problems.clone(), probes.borrow_and_update().clone()].concat();
             all.extend(firewall.iter_mut().flat_map(|problems| problems.borrow_and_update().clone()));
+            if let Some(mut status) = self.state.clone() {
+                status.degraded = all.iter().filter(|problem| problem.reason.degrades()).min().cloned();
+                status.unavailable = status.unavailable.or_else(|| proxy_problem(&proxy_failure));
+                self.status.send_if_modified(|old| old.replace(status.clone()) != Some(status));
+            }
             self.reporter.report(all);
 
             sleep(PAUSE).await;
@@ -177,6 +232,7 @@ impl Overlay {
                 () = or_pending(monitor.as_ref().map(Monitor::changed)) => due = Instant::now(),
                 () = sleep_until(due) => {}
                 Ok(()) = probes.changed() => {}
+                Ok(()) = proxy_failure.changed() => {}
                 Ok(()) = or_pending(firewall.map(|problems| problems.changed())) => {}
             }
         }
@@ -198,16 +254,15 @@ impl Overlay {
                 }
                 Err(error) => {
                     let problem = Problem::new(Reason::InvalidOverlayConfig, format!("{source}: {error}"));
-                    self.publish(Status { unavailable: Some(problem.clone()), ..Status::default() });
+                    self.status.send_replace(Some(Status {
+                        unavailable: Some(problem.clone()),
+                        ..Status::default()
+                    }));
                     self.reporter.report(vec![problem]);
                 }
             }
             sleep(RETRY).await;
         }
-    }
-
-    fn publish(&self, status: Status) {
-        self.status.send_if_modified(|old| old.replace(status.clone()) != Some(status));
     }
 
     /// Answers the lesser problems, or the one for which the node's network is unavailable.
@@ -224,7 +279,7 @@ impl Overlay {
             (self.pods, status.annotations) = (None, lease::annotations(None, &[]));
         }
         self.targets.send_replace(Vec::new());
-        self.publish(status);
+        self.state = Some(status);
         Err(failure.problem())
     }
 
@@ -245,10 +300,16 @@ impl Overlay {
             // Its resync must not write beside the new one.
             self.pods = None;
             self.pods = Some((config.clone(), PodNetwork::set_up(&config).await?));
+            let text = subnet_file::text(&config, applied.pod_mtu);
+            if let Some(path) = self.settings.subnet_file.clone()
+                && let Err(error) = blocking(move || crate::replace_file(&path, &text)).await
+            {
+                warn!(%error, "cannot write Flannel's subnet.env");
+            }
         }
-        self.publish(Status {
+        self.state = Some(Status {
             annotations: lease::annotations(Some(conf), &applied.leases),
-            unavailable: None,
+            ..Status::default()
         });
         self.targets
             .send_if_modified(|old| std::mem::replace(old, applied.targets.clone()) != applied.targets);

@@ -54,7 +54,8 @@ fn matters(payload: NetlinkPayload<Message>) -> bool {
         Message::NewAddress(address) | Message::DelAddress(address) => {
             Address::read(address).is_some_and(|address| address.is_own())
         }
-        Message::DelRoute(route) => Route::read(&route).is_some_and(|route| route.protocol == PROTOCOL),
+        Message::DelRoute(route) => Route::read(&route)
+            .is_some_and(|route| route.protocol == PROTOCOL || route.destination.prefix_len() == 0),
         // A deleted ARP or NDP entry looks like an expired one, and waits for the resync.
         Message::DelNeighbour(neighbour) => {
             neighbour.header.family == AddressFamily::Bridge && entry(neighbour).is_some()

@@ -18,8 +18,9 @@ use super::cluster::Cluster;
 use crate::agent::node::options::{self, Config};
 use crate::agent::node::{Fault, Joined, Options};
 
+const API_PORT: u16 = 6443;
 /// SSH, etcd, the API server, and the service proxy's metrics and health.
-const RESERVED_PORTS: [u16; 6] = [22, 2379, 2380, 6443, 10249, 10256];
+const RESERVED_PORTS: [u16; 6] = [22, 2379, 2380, API_PORT, 10249, 10256];
 /// A copy of the whole object, which no part reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -52,6 +53,10 @@ pub(super) struct Context {
     pub(super) node: watch::Receiver<Option<Arc<Node>>>,
     /// The LoadBalancer Services that this node serves; `None` until that is known.
     pub(super) load_balancers: watch::Sender<Option<BTreeSet<ObjectKey>>>,
+    /// Why the service proxy can program no Service.
+    pub(super) proxy_failure: watch::Sender<Option<String>>,
+    /// That of the API server, if this node is a server.
+    pub(super) api_port: u16,
     // Started at their first use, so that a node whose parts are disabled watches nothing.
     services: OnceLock<SharedInformer<Service>>,
     endpoint_slices: OnceLock<SharedInformer<EndpointSlice>>,
@@ -98,6 +103,8 @@ impl Context {
             proxy_client,
             node: joined.node_object(),
             load_balancers: watch::Sender::new(None),
+            proxy_failure: watch::Sender::new(None),
+            api_port: api_port.unwrap_or(API_PORT),
             services: OnceLock::new(),
             endpoint_slices: OnceLock::new(),
             nodes: OnceLock::new(),

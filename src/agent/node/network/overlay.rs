@@ -10,6 +10,18 @@ use super::Context;
 
 /// WireGuard's private key, in the agent's directory.
 const KEY_FILE: &str = "wgkey";
+const SUBNET_FILE: &str = "/run/flannel/subnet.env";
+
+/// Loads the kernel modules and sets the sysctls that any CNI plugin needs.
+pub(super) async fn prepare_host(context: &Context) {
+    let mut host = Config::new(PathBuf::new(), PathBuf::new(), Vec::new());
+    // The built-in pod network sets its own, once it knows its interface.
+    if context.pod_network.is_none() {
+        host.cluster_cidrs.clone_from(&context.cluster.cluster_cidrs);
+        host.node_ips.clone_from(&context.node_ips);
+    }
+    skiff_network::prepare_host(&host, context.cluster.service_proxy).await;
+}
 
 /// Runs them once the Node has podCIDRs. A failure leaves the kubelet running, and is named in the Node's
 /// NetworkUnavailable condition.
@@ -17,6 +29,10 @@ pub(super) async fn run(context: &Context, cni_bin_dir: &Path) -> Infallible {
     let api = Api::all(&context.kubelet_client);
     let Some(network) = &context.pod_network else {
         flannel::remove(api, context.node.clone()).await;
+        if context.cluster.service_proxy {
+            let (api, failure) = (Api::all(&context.kubelet_client), context.proxy_failure.subscribe());
+            return flannel::report_proxy_failure(api, context.nodes(), &context.node_name, failure).await;
+        }
         return std::future::pending().await;
     };
     let mut pods = Config::new(context.cni_conf_dir.clone(), cni_bin_dir.to_owned(), Vec::new());
@@ -30,6 +46,11 @@ pub(super) async fn run(context: &Context, cni_bin_dir: &Path) -> Infallible {
     let (name, backend) = (context.node_name.clone(), context.cluster.flannel_backend.clone());
     let mut settings = flannel::Settings::new(name, backend, pods, context.options.dir.join(KEY_FILE));
     settings.conf_file = context.options.given("flannel-conf").map(PathBuf::from);
+    settings.subnet_file = Some(SUBNET_FILE.into());
+    settings.proxy_failure = context.proxy_failure.subscribe();
+    if context.cluster.service_proxy {
+        settings.service_cidrs.clone_from(&context.cluster.service_cidrs);
+    }
     if context.cluster.flannel_external_ip {
         if context.external_ips.is_empty() {
             tracing::warn!(

@@ -1,6 +1,7 @@
 //! Runs the service proxy, or removes its rules under `--disable-kube-proxy`.
 
 use std::convert::Infallible;
+use std::net::{IpAddr, Ipv6Addr};
 
 use skiff_health::{Area, Check};
 use skiff_proxy::{Config, Options, Sources};
@@ -12,9 +13,13 @@ use crate::component_args::proxy_options;
 pub(super) async fn run(context: &Context) -> Infallible {
     let recorder = context.recorder.for_component("kube-proxy");
     let check = Check::new(Area::Node);
+    super::overlay::prepare_host(context).await;
     let mut warnings = Vec::new();
     match proxy_options(&context.options.settings, &mut warnings) {
-        _ if !context.cluster.service_proxy => skiff_proxy::cleanup().await,
+        options if !context.cluster.service_proxy => {
+            skiff_proxy::cleanup().await;
+            skiff_proxy::configure_conntrack(options.unwrap_or_default().conntrack).await;
+        }
         Ok(options) => {
             warnings.iter().for_each(|warning| warn!("{warning}"));
             let sources = Sources {
@@ -48,5 +53,15 @@ fn config(context: &Context, options: Options) -> Config {
     let listeners = [options.healthz_address, options.metrics_address];
     config.reserved_ports.extend(listeners.iter().flatten().map(|address| address.port()));
     config.options = options;
+    let is_given = |arg: &String| arg.trim_start_matches('-').starts_with("healthz-bind-address");
+    if context.node_ips.first().is_some_and(IpAddr::is_ipv6)
+        && !context.options.settings.strings("kube-proxy-arg").iter().any(is_given)
+    {
+        config.options.healthz_address = Some((Ipv6Addr::LOCALHOST, Options::HEALTHZ_PORT).into());
+    }
+    let bound = context.options.given("bind-address").and_then(|text| text.parse::<IpAddr>().ok());
+    config.apiserver_port = bound.is_none_or(|ip| ip.is_unspecified()).then_some(context.api_port);
+    config.checkpoint_dir = Some(context.options.dir.clone());
+    config.failure = context.proxy_failure.clone();
     config
 }
