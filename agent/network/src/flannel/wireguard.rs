@@ -64,7 +64,8 @@ impl Key {
                 let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
                 writeln!(file, "{}", key.base64())?;
                 file.sync_all()?;
-                fs::rename(new, path).map(|()| key)
+                fs::rename(new, path)?;
+                path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all()).map(|()| key)
             }
             Err(error) => Err(error),
         }

@@ -1,11 +1,14 @@
 //! Detects the node name and IP when they are not configured. K3s: `GetHostnameAndIPs` of `pkg/util/net.go`.
 
+mod monitor;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
 use ipnet::IpNet;
 use skiff_network::vip;
 
+pub use self::monitor::AddressMonitor;
 use crate::files;
 use crate::join::{ServerUrl, check_node_name};
 use crate::layout::Layout;
