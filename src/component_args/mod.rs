@@ -14,7 +14,7 @@ mod tables;
 mod tls;
 
 pub(crate) use controller_manager::ControllerManagerArgs;
-pub(crate) use kubelet::KubeletArgs;
+pub(crate) use kubelet::{KubeletArgs, KubeletArgsError};
 pub(crate) use proxy::proxy_options;
 pub(crate) use tables::{APISERVER, HELM_CONTROLLER};
 pub(crate) use tls::TlsArgs;

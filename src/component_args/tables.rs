@@ -181,8 +181,15 @@ pub(super) static KUBELET: Component = Component {
         ("enforce-node-allocatable", Switches(|levels| levels.contains("reserved"))),
         ("anonymous-auth", Stricter("false")),
         ("authorization-mode", Stricter("Webhook")),
-        ("read-only-port healthz-port", Stricter("0")),
+        ("read-only-port", Stricter("0")),
         ("authentication-token-webhook rotate-certificates rotate-server-certificates", Stricter("true")),
-        ("cloud-config config config-dir", Harmless),
+        ("enable-system-log-handler", Only("true", "/logs/ is always served")),
+        (
+            "image-pull-credentials-verification-policy",
+            Switches(|policy| !matches!(policy, "NeverVerify" | "NeverVerifyPreloadedImages")),
+        ),
+        ("tls-curve-preferences", Refused("the key exchange groups are fixed")),
+        ("user-namespaces-ids-per-pod", Only("65536", "the size of a pod's range is fixed")),
+        ("cloud-config", Harmless),
     ],
 };

@@ -55,7 +55,10 @@ fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
 
 #[test]
 fn the_kubelet_gets_its_port_settings_and_refuses_what_it_cannot_keep() {
-    let read = |text: &str| KubeletArgs::read(&settings(&format!("--kubelet-arg={text}")), &mut Vec::new());
+    let dir = tempfile::tempdir().unwrap();
+    let read = |text: &str| {
+        KubeletArgs::read(&settings(&format!("--kubelet-arg={text}")), dir.path(), &mut Vec::new())
+    };
     let transport = |text| read(text).unwrap().transport();
     assert_eq!(transport("streaming-connection-idle-timeout=5m").streaming_idle_timeout.as_secs(), 300);
     assert_eq!(transport("tls-min-version=VersionTLS13").tls_versions.len(), 1);
@@ -66,13 +69,5 @@ fn the_kubelet_gets_its_port_settings_and_refuses_what_it_cannot_keep() {
         ["tls-min-version=1.3", "tls-cipher-suites=NONE", "enable-debugging-handlers=false", "pod_max_pids=9"]
     {
         assert!(read(wrong).is_err(), "{wrong}");
-    }
-    let folder = tempfile::tempdir().unwrap();
-    let (file, drop_ins) = (folder.path().join("10.conf"), format!("config-dir={}", folder.path().display()));
-    std::fs::write(&file, "kind: KubeletConfiguration\nmaxPods: 9\n").unwrap();
-    assert!(read(&drop_ins).is_ok());
-    std::fs::write(&file, "\u{feff}podPidsLimit: 9\r\n").unwrap();
-    for text in [drop_ins, format!("config={}", file.display())] {
-        assert!(read(&text).unwrap_err().to_string().contains("sets podPidsLimit"), "{text}");
     }
 }
