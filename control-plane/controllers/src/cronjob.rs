@@ -18,6 +18,7 @@ use skiff_kubeapis::cron::{self, ScheduleError, Tz};
 
 use crate::job::{COMPLETE, FAILED, has_condition, is_finished};
 use crate::manager::ControllerContext;
+use crate::util::allowance::Allowance;
 use crate::util::controller_ref::controller_keys;
 
 /// More missed times than these are worth an event.
@@ -104,7 +105,8 @@ impl Controller for CronJobController {
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(cron_job) = self.cron_jobs.get_decoded(key)? else { return Ok(None) };
         let jobs = self.jobs.controlled_by(cron_job.uid());
-        let jobs = jobs.iter().map(Cached::decode).collect::<Result<Vec<Job>, _>>()?;
+        let without_spec = |job: &Cached<Job>| job.decode().map(|job| Job { spec: None, ..job });
+        let jobs = jobs.iter().map(without_spec).collect::<Result<Vec<Job>, _>>()?;
         let mut status = cron_job.status.clone().unwrap_or_default();
         record_job_events(context, &cron_job, &status, &jobs);
         let mut active: Vec<Job> =
@@ -178,7 +180,11 @@ impl CronJobController {
         cron_job: &CronJob,
         job: &Job,
     ) -> Result<Option<Job>, Error> {
-        match context.create(&self.jobs, job).await {
+        let created = async {
+            Allowance::new(&self.jobs, job.namespace()).take(job.encode().len())?;
+            context.create(&self.jobs, job).await
+        };
+        match created.await {
             Ok(job) => {
                 context.normal(cron_job, "SuccessfulCreate", format!("Created job {}", job.name()));
                 Ok(Some(job))

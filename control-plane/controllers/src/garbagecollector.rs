@@ -5,6 +5,7 @@
 //!
 //! Upstream: `pkg/controller/garbagecollector`.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,7 +128,7 @@ impl GarbageCollector<'_> {
         let dependents = self.graph.lock().dependents(uid);
         if policy == Propagation::Orphan {
             for dependent in dependents {
-                self.remove_owners(&dependent.node, &dependent.uid, &[uid]).await?;
+                self.remove_owners(&dependent.node, &dependent.uid, &HashSet::from([uid])).await?;
             }
             self.remove_finalizer(&node, uid, ORPHAN).await
         } else if dependents.iter().any(|dependent| dependent.blocks) {
@@ -160,13 +161,13 @@ impl GarbageCollector<'_> {
 
     /// Deletes an object if none of its owners is solid; otherwise removes its other ownerReferences.
     async fn attempt_to_delete(&self, node: &Node, live: &Metadata) -> Result<(), Error> {
-        let (mut has_solid_owner, mut has_waiting_owner, mut obsolete) = (false, false, Vec::new());
+        let (mut has_solid_owner, mut has_waiting_owner, mut obsolete) = (false, false, HashSet::new());
         for owner in live.owners() {
             match self.classify(owner, node).await? {
                 OwnerState::Solid => has_solid_owner = true,
                 state => {
                     has_waiting_owner |= state == OwnerState::WaitingForDependents;
-                    obsolete.push(owner.uid.as_str());
+                    obsolete.insert(owner.uid.as_str());
                 }
             }
         }
@@ -243,9 +244,9 @@ impl GarbageCollector<'_> {
         self.patch_metadata(node, uid, &patch).await
     }
 
-    async fn remove_owners(&self, node: &Node, uid: &str, owner_uids: &[&str]) -> Result<(), Error> {
+    async fn remove_owners(&self, node: &Node, uid: &str, owner_uids: &HashSet<&str>) -> Result<(), Error> {
         let remove =
-            |owners: &mut Vec<OwnerReference>| owners.retain(|owner| !owner_uids.contains(&&*owner.uid));
+            |owners: &mut Vec<OwnerReference>| owners.retain(|owner| !owner_uids.contains(&*owner.uid));
         self.patch_metadata(node, uid, &|live| list_patch("ownerReferences", live.owners(), remove)).await
     }
 

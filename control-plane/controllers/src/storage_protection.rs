@@ -10,6 +10,7 @@ use serde::Deserialize;
 use skiff_kube::api::storage::v1::VolumeAttributesClass;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, Pod};
+use skiff_kube::meta::ListMeta;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, Request, WatchEvent, escape};
 
 use crate::manager::ControllerContext;
@@ -18,6 +19,8 @@ use crate::volume::volume_phase;
 
 /// How often an object that is deleted but in use is checked without a change of its users.
 const RESYNC: Duration = Duration::from_secs(30);
+/// About how much of a namespace's pods is listed at a time.
+const PAGE_BYTES: usize = 2 << 20;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let claims: Lister<PersistentVolumeClaim> = context.lister()?;
@@ -127,16 +130,26 @@ impl Protection for PvcProtection {
     ) -> Result<bool, Error> {
         #[derive(Deserialize)]
         struct PodList {
+            metadata: ListMeta,
             items: Option<Vec<PodClaims>>,
         }
         let uses = |pod: &Cached<Pod>| PodClaims::of(pod).is_some_and(|pod| pod.protects(claim));
-        if self.pods.list(claim.namespace()).iter().any(uses) {
+        let cached = self.pods.list(claim.namespace());
+        if cached.iter().any(uses) {
             return Ok(true);
         }
         // The cache may not have the pod yet that has just been bound.
-        let list = Request::get(format!("/api/v1/namespaces/{}/pods", escape(claim.namespace())));
-        let live: PodList = skiff_kube::decode(&context.client().send(list).await?)?;
-        Ok(live.items.iter().flatten().any(|pod| pod.protects(claim)))
+        let limit = (PAGE_BYTES / cached.iter().map(|pod| pod.json().len()).fold(4 << 10, usize::max)).max(1);
+        let first = format!("/api/v1/namespaces/{}/pods?limit={limit}", escape(claim.namespace()));
+        let mut path = first.clone();
+        loop {
+            let live: PodList = skiff_kube::decode(&context.client().send(Request::get(path)).await?)?;
+            let is_used = live.items.iter().flatten().any(|pod| pod.protects(claim));
+            match live.metadata.continue_.filter(|token| !is_used && !token.is_empty()) {
+                Some(token) => path = format!("{first}&continue={}", escape(&token)),
+                None => return Ok(is_used),
+            }
+        }
     }
 }
 

@@ -2,14 +2,15 @@
 //!
 //! Upstream: `podToEndpoint` and `getEndpointPorts` in `k8s.io/endpointslice`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 
 use serde::Deserialize;
 use skiff_kube::api::discovery::v1::EndpointPort;
 use skiff_kube::core::{ContainerPort, ObjectReference, Pod, PodIP, Service, ServicePort};
-use skiff_kube::{Cached, IntOrString, Object};
+use skiff_kube::{Cached, Error, IntOrString, Object};
 
-use super::{address_of_family, publishes_not_ready};
+use super::{address_of_family, items, limits, publishes_not_ready};
 
 /// One address of a pod behind a Service.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +25,8 @@ pub(super) struct Backend {
     /// Its DNS label under the Service's name.
     pub(super) hostname: Option<String>,
     pub(super) target_ref: ObjectReference,
-    pub(super) ports: Vec<EndpointPort>,
+    /// Shared by all backends that have the same.
+    pub(super) ports: Arc<[EndpointPort]>,
     pub(super) preference: Option<Preference>,
 }
 
@@ -81,27 +83,83 @@ struct Condition {
     status: String,
 }
 
+/// The numbers of a pod's ports that a Service names, by name and protocol.
+type NamedPorts<'a> = BTreeMap<(&'a str, &'a str), i32>;
+
+/// Resolves a Service's ports once for all pods that have the same numbers for its named ones.
+struct PortResolver<'a> {
+    ports: &'a [ServicePort],
+    /// The protocols of each named `targetPort`.
+    named: HashMap<&'a str, HashSet<&'a str>>,
+    resolved: HashMap<NamedPorts<'a>, Arc<[EndpointPort]>>,
+}
+
+fn protocol(protocol: &Option<String>) -> &str {
+    protocol.as_deref().unwrap_or("TCP")
+}
+
+impl<'a> PortResolver<'a> {
+    fn new(service: &'a Service) -> Self {
+        let ports = service.spec.as_ref().map(|spec| items(&spec.ports)).unwrap_or_default();
+        let mut named = HashMap::<_, HashSet<_>>::new();
+        for port in ports {
+            if let Some(IntOrString::String(name)) = &port.target_port {
+                named.entry(name.as_str()).or_default().insert(protocol(&port.protocol));
+            }
+        }
+        PortResolver { ports, named, resolved: HashMap::new() }
+    }
+
+    fn resolve(&mut self, pod: &Spec) -> Arc<[EndpointPort]> {
+        let mut numbers = NamedPorts::new();
+        let containers = pod.containers.iter().chain(&pod.init_containers).flatten();
+        for port in containers.flat_map(|container| items(&container.ports)) {
+            if let Some((name, protocols)) =
+                port.name.as_deref().and_then(|name| self.named.get_key_value(name))
+                && let Some(protocol) = protocols.get(protocol(&port.protocol))
+            {
+                numbers.entry((*name, *protocol)).or_insert(port.container_port);
+            }
+        }
+        let ports = self.ports.iter();
+        let resolve =
+            |numbers: &NamedPorts<'a>| ports.filter_map(|port| endpoint_port(port, numbers)).collect();
+        self.resolved.entry(numbers).or_insert_with_key(resolve).clone()
+    }
+}
+
 /// The backends of the pods that have an address of an IP family, sorted by address.
-pub(super) fn of(service: &Service, pods: &[Cached<Pod>], family: &str) -> Vec<Backend> {
-    let mut backends: Vec<Backend> = pods.iter().filter_map(|pod| backend(service, pod, family)).collect();
-    backends.sort_by(|one, other| one.address.cmp(&other.address));
-    backends
+pub(super) fn of(service: &Service, pods: &[Cached<Pod>], family: &str) -> Result<Vec<Backend>, Error> {
+    let (mut backends, mut resolver) = (Vec::new(), PortResolver::new(service));
+    for pod in pods {
+        backends.extend(backend(service, pod, family, &mut resolver));
+        limits::check_ports(resolver.resolved.len() * resolver.ports.len())?;
+    }
+    backends.sort_by(|one: &Backend, other| one.address.cmp(&other.address));
+    Ok(backends)
 }
 
 /// Groups backends that have the same ports, in a stable order.
 pub(super) fn group_by_ports<'a>(
     backends: impl IntoIterator<Item = &'a Backend>,
 ) -> impl Iterator<Item = (&'a [EndpointPort], Vec<&'a Backend>)> {
-    let mut groups = BTreeMap::new();
+    let mut groups = HashMap::new();
     for backend in backends {
-        // Ports have no order but that of their JSON.
-        let key = serde_json::to_string(&backend.ports).unwrap_or_default();
-        groups.entry(key).or_insert_with(|| (backend.ports.as_slice(), Vec::new())).1.push(backend);
+        let ports = &*backend.ports;
+        groups.entry(ports.as_ptr().addr()).or_insert_with(|| (ports, Vec::new())).1.push(backend);
     }
-    groups.into_values()
+    let mut groups: Vec<_> = groups.into_values().collect();
+    // Ports have no order but that of their JSON.
+    groups.sort_by_cached_key(|(ports, _)| serde_json::to_string(ports).unwrap_or_default());
+    groups.into_iter()
 }
 
-fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend> {
+fn backend(
+    service: &Service,
+    pod: &Cached<Pod>,
+    family: &str,
+    resolver: &mut PortResolver<'_>,
+) -> Option<Backend> {
     let Fields { metadata, spec, status } = pod.project().ok()?;
     if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) {
         return None;
@@ -110,8 +168,7 @@ fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend
     let address = addresses.find_map(|address| address_of_family(&address, family))?;
     let ready = status.conditions.iter().flatten().find(|condition| condition.r#type == "Ready");
     let (serving, terminating) = (ready.is_some_and(|ready| ready.status == "True"), pod.is_deleting());
-    let service_ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-    let ports = service_ports.filter_map(|port| endpoint_port(port, &spec)).collect();
+    let ports = resolver.resolve(&spec);
     let in_subdomain = spec.subdomain.as_deref() == Some(service.name());
     Some(Backend {
         address,
@@ -137,19 +194,12 @@ fn backend(service: &Service, pod: &Cached<Pod>, family: &str) -> Option<Backend
 }
 
 /// Resolves a Service's `targetPort`; `None` if the pod has no port of that name. Upstream: `FindPort`.
-fn endpoint_port(port: &ServicePort, pod: &Spec) -> Option<EndpointPort> {
-    let protocol = port.protocol.as_deref().unwrap_or("TCP");
+fn endpoint_port(port: &ServicePort, named: &NamedPorts<'_>) -> Option<EndpointPort> {
+    let protocol = protocol(&port.protocol);
     let number = match &port.target_port {
         None => port.port,
         Some(IntOrString::Int(number)) => *number,
-        Some(IntOrString::String(name)) => {
-            let containers = pod.containers.iter().chain(&pod.init_containers).flatten();
-            let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
-            let matches = |port: &&ContainerPort| {
-                port.name.as_ref() == Some(name) && port.protocol.as_deref().unwrap_or("TCP") == protocol
-            };
-            ports.find(matches)?.container_port
-        }
+        Some(IntOrString::String(name)) => *named.get(&(name.as_str(), protocol))?,
     };
     Some(EndpointPort {
         // In an EndpointSlice the API server defaults a missing name to an empty one.

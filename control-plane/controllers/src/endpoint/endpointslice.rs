@@ -15,7 +15,8 @@ use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey};
 
 use super::backends::{Backend, Preference, group_by_ports};
-use super::{Labels, inherited_labels, items};
+use super::{Labels, inherited_labels, items, limits};
+use crate::util::allowance::Allowance;
 
 const LABEL_SERVICE_NAME: &str = "kubernetes.io/service-name";
 const LABEL_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
@@ -90,17 +91,29 @@ pub(super) async fn reconcile(
     let mut existing = slices.of_service(&service.key())?;
     existing.retain(|slice| slice.address_type == family);
     let metadata = slices.metadata(service, inherited_labels(service));
-    let mut kept = HashSet::new();
-    for DesiredSlice { index, ports, endpoints } in distribute(&existing, backends, zones) {
+    let desired = distribute(&existing, backends, zones);
+    limits::check_slices(desired.len(), &metadata)?;
+    limits::check_ports(desired.iter().map(|slice| slice.ports.len()).sum())?;
+    let allowance = Allowance::new(&slices.lister, service.namespace());
+    // Without room for new slices, those that exist are still kept up to date.
+    let (mut kept, mut has_room) = (HashSet::new(), Ok(()));
+    for DesiredSlice { index, ports, endpoints } in desired {
         let Some(index) = index else {
             // The garbage collector would delete it again.
-            if service.is_deleting() {
+            if service.is_deleting() || has_room.is_err() {
                 continue;
             }
             let (metadata, address_type) = (metadata.clone(), family.to_owned());
-            let new =
-                EndpointSlice { metadata, address_type, endpoints: Some(endpoints), ports: Some(ports) };
-            context.create(&slices.lister, &new).await?;
+            let new = EndpointSlice {
+                metadata,
+                address_type,
+                endpoints: Some(endpoints),
+                ports: Some(ports.to_vec()),
+            };
+            has_room = allowance.take(new.encode().len());
+            if has_room.is_ok() {
+                context.create(&slices.lister, &new).await?;
+            }
             continue;
         };
         kept.insert(index);
@@ -118,14 +131,14 @@ pub(super) async fn reconcile(
             slices.delete(context, slice).await?;
         }
     }
-    Ok(())
+    has_room
 }
 
 #[derive(Debug)]
-struct DesiredSlice {
+struct DesiredSlice<'a> {
     /// The existing slice to update, if any.
     index: Option<usize>,
-    ports: Vec<EndpointPort>,
+    ports: &'a [EndpointPort],
     endpoints: Vec<Endpoint>,
 }
 
@@ -160,7 +173,11 @@ fn endpoint(backend: &Backend, zones: Zones<'_>) -> Endpoint {
 
 /// Distributes backends over the existing slices and as many new ones as needed. Existing slices that the result
 /// does not name are surplus.
-fn distribute(existing: &[EndpointSlice], backends: &[Backend], zones: Zones<'_>) -> Vec<DesiredSlice> {
+fn distribute<'a>(
+    existing: &'a [EndpointSlice],
+    backends: &'a [Backend],
+    zones: Zones<'_>,
+) -> Vec<DesiredSlice<'a>> {
     let mut slices = Vec::new();
     for (ports, backends) in group_by_ports(backends) {
         slices.extend(fill(
@@ -171,22 +188,22 @@ fn distribute(existing: &[EndpointSlice], backends: &[Backend], zones: Zones<'_>
     }
     if slices.is_empty() {
         // A placeholder shows clients that there are no endpoints.
-        let ports = existing.first().and_then(|slice| slice.ports.clone()).unwrap_or_default();
+        let ports = existing.first().map(|slice| items(&slice.ports)).unwrap_or_default();
         slices.push(DesiredSlice { index: existing.first().map(|_| 0), ports, endpoints: Vec::new() });
     }
     slices
 }
 
 /// The slices for endpoints that have the same ports. Upstream: `reconcileByPortMapping`.
-fn fill(
+fn fill<'a>(
     existing: &[EndpointSlice],
-    ports: &[EndpointPort],
+    ports: &'a [EndpointPort],
     mut endpoints: Vec<Endpoint>,
-) -> Vec<DesiredSlice> {
+) -> Vec<DesiredSlice<'a>> {
     fn pod_uid(endpoint: &Endpoint) -> Option<&str> {
         endpoint.target_ref.as_ref()?.uid.as_deref()
     }
-    let desired = |index, endpoints| DesiredSlice { index, ports: ports.to_vec(), endpoints };
+    let desired = |index, endpoints| DesiredSlice { index, ports, endpoints };
     let (mut slices, mut emptied) = (Vec::new(), Vec::new());
     for (index, slice) in existing.iter().enumerate().filter(|(_, slice)| items(&slice.ports) == ports) {
         let members: HashSet<&str> = items(&slice.endpoints).iter().filter_map(pod_uid).collect();
@@ -217,12 +234,13 @@ mod tests {
     use super::*;
 
     fn backends(numbers: impl Iterator<Item = usize>) -> Vec<Backend> {
+        let ports: std::sync::Arc<[_]> = [EndpointPort { port: Some(80), ..EndpointPort::default() }].into();
         let backend = |number: usize| Backend {
             address: format!("10.0.0.{number}"),
             ready: true,
             serving: true,
             target_ref: ObjectReference { uid: Some(number.to_string()), ..ObjectReference::default() },
-            ports: vec![EndpointPort { port: Some(80), ..EndpointPort::default() }],
+            ports: ports.clone(),
             ..Backend::default()
         };
         numbers.map(backend).collect()
@@ -230,15 +248,16 @@ mod tests {
 
     #[test]
     fn a_change_of_one_pod_changes_one_slice() {
-        let first = distribute(&[], &backends(0..250), &|_| None);
+        let (before, after) = (backends(0..250), backends((1..250).chain([300])));
+        let first = distribute(&[], &before, &|_| None);
         assert_eq!(first.iter().map(|slice| slice.endpoints.len()).collect::<Vec<_>>(), [100, 100, 50]);
         let stored = |slice: DesiredSlice| EndpointSlice {
-            ports: Some(slice.ports),
+            ports: Some(slice.ports.to_vec()),
             endpoints: Some(slice.endpoints),
             ..EndpointSlice::default()
         };
         let existing: Vec<_> = first.into_iter().map(stored).collect();
-        let later = distribute(&existing, &backends((1..250).chain([300])), &|_| None);
+        let later = distribute(&existing, &after, &|_| None);
         let changed = |slice: &&DesiredSlice| {
             slice.index.is_none_or(|index| items(&existing[index].endpoints) != slice.endpoints)
         };

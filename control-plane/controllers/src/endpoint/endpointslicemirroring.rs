@@ -9,7 +9,8 @@ use skiff_kube::core::{self, EndpointAddress, EndpointSubset, Endpoints, Service
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 
 use super::endpointslice::ManagedSlices;
-use super::{address_of_family, items, pod_selector};
+use super::{address_of_family, items, limits, pod_selector};
+use crate::util::allowance::Allowance;
 
 pub(super) const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
 const LABEL_SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
@@ -41,7 +42,7 @@ impl MirroringController {
     }
 
     /// One slice for each subset and IP family.
-    fn desired_slices(&self, source: &Endpoints) -> Vec<EndpointSlice> {
+    fn desired_slices(&self, source: &Endpoints) -> Result<Vec<EndpointSlice>, Error> {
         let mut metadata = self.slices.metadata(source, source.metadata.labels.clone().unwrap_or_default());
         let mut annotations = source.metadata.annotations.clone().unwrap_or_default();
         annotations.retain(|name, _| !UNMIRRORED_ANNOTATIONS.contains(&name.as_str()));
@@ -51,6 +52,7 @@ impl MirroringController {
             for family in ["IPv4", "IPv6"] {
                 let endpoints = mirror_addresses(subset, family);
                 if !endpoints.is_empty() {
+                    limits::check_slices(slices.len() + 1, &metadata)?;
                     slices.push(EndpointSlice {
                         metadata: metadata.clone(),
                         address_type: family.to_owned(),
@@ -60,7 +62,7 @@ impl MirroringController {
                 }
             }
         }
-        slices
+        Ok(slices)
     }
 }
 
@@ -106,11 +108,21 @@ impl Controller for MirroringController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let mut existing = self.slices.of_service(key)?;
-        for desired in self.source(key)?.map(|source| self.desired_slices(&source)).unwrap_or_default() {
+        let (source, allowance) = (self.source(key)?, Allowance::new(&self.slices.lister, &key.namespace));
+        let report = |error: &Error| {
+            if let Some(source) = &source {
+                let message = format!("Error updating Endpoint Slices for Endpoints {key}: {error}");
+                context.warning(source, "FailedToUpdateEndpointSlices", message);
+            }
+        };
+        let slices =
+            source.as_ref().map(|source| self.desired_slices(source)).transpose().inspect_err(report)?;
+        for desired in slices.unwrap_or_default() {
             let matches = |slice: &EndpointSlice| {
                 slice.address_type == desired.address_type && items(&slice.ports) == items(&desired.ports)
             };
             let Some(index) = existing.iter().position(matches) else {
+                allowance.take(desired.encode().len()).inspect_err(report)?;
                 context.create(&self.slices.lister, &desired).await?;
                 continue;
             };

@@ -7,6 +7,7 @@ mod backends;
 mod endpoints;
 mod endpointslice;
 mod endpointslicemirroring;
+mod limits;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -154,12 +155,19 @@ impl Controller for EndpointSliceController {
                 self.slices.delete(context, &slice).await?;
             }
         }
+        let report = |error: &Error| {
+            if error.is_forbidden() && !error.is_namespace_terminating() {
+                let message = format!("Error updating Endpoint Slices for Service {key}: {error}");
+                context.warning(&service, "FailedToUpdateEndpointSlices", message);
+            }
+        };
         for (index, family) in families.iter().enumerate() {
-            let backends = backends::of(&service, &pods, family);
+            let backends = backends::of(&service, &pods, family).inspect_err(report)?;
             endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
                 self.zone(node)
             })
-            .await?;
+            .await
+            .inspect_err(report)?;
             // Endpoints hold only the primary IP family.
             if index == 0 {
                 endpoints::reconcile(context, &self.endpoints, &service, &backends).await?;

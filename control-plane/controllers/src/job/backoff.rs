@@ -9,14 +9,11 @@ use skiff_kube::api::batch::v1::JobSpec;
 use super::JobState;
 use super::pod::JobPod;
 use super::pod_failure_policy::Action;
+use crate::util::pod::{FAILURE_COUNT, IGNORED_FAILURE_COUNT};
 
 /// The delay after the first failure, which doubles with each further one.
 const INITIAL_BACKOFF_SECONDS: i64 = 10;
 const MAX_BACKOFF_SECONDS: i64 = 600;
-/// The annotation that counts the earlier failures of a pod's index.
-const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
-/// The same for failures that the `podFailurePolicy` ignores.
-const IGNORED_FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
 
 fn delay_seconds(failures: i64) -> i64 {
     (INITIAL_BACKOFF_SECONDS << (failures.clamp(1, 21) - 1)).min(MAX_BACKOFF_SECONDS)

@@ -8,11 +8,11 @@ use skiff_kube::core::{EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
 use skiff_kube::{Error, Object, now_seconds};
 
 use super::backoff::{IndexBackoff, job_retry_time};
-use super::pod::{COMPLETION_INDEX, JobPod};
+use super::pod::JobPod;
 use super::tracking::TRACKING_FINALIZER;
 use super::{JobController, JobState, only_replace_failed_pods};
 use crate::util::controller_ref::add_finalizer;
-use crate::util::pod::PodSummary;
+use crate::util::pod::{COMPLETION_INDEX, PodSummary};
 use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
 
 /// How much of a `generateName` the API server keeps.

@@ -11,10 +11,7 @@ use skiff_kube::{Cached, Error};
 use super::only_replace_failed_pods;
 use super::pod_failure_policy::{self, Action};
 use super::tracking::TRACKING_FINALIZER;
-use crate::util::pod::PodSummary;
-
-/// The annotation and label with a pod's completion index.
-pub(super) const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
+use crate::util::pod::{COMPLETION_INDEX, PodSummary};
 
 /// A pod of a Job, without its spec.
 #[derive(Debug)]
@@ -73,7 +70,15 @@ impl JobPod {
     pub(super) fn new(cached: &Cached<Pod>) -> Result<JobPod, Error> {
         let summary = PodSummary::new(cached)?;
         let index = summary.annotation(COMPLETION_INDEX).and_then(|index| index.parse().ok());
-        Ok(JobPod { summary, fields: cached.project()?, index })
+        let mut fields: Fields = cached.project()?;
+        let finalizers = &mut fields.metadata.finalizers;
+        *finalizers = finalizers
+            .take()
+            .into_iter()
+            .flatten()
+            .find(|name| name == TRACKING_FINALIZER)
+            .map(|name| vec![name]);
+        Ok(JobPod { summary, fields, index })
     }
 
     /// Whether it has the tracking finalizer.

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use skiff_kube::core::{Container, Pod, ResourceRequirements};
+use skiff_kube::core::{Container, Pod, PodSpec, PodStatus, ResourceRequirements};
+use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::{is_sidecar, spec};
 use skiff_kube::{Object, conditions};
 
@@ -24,6 +25,32 @@ pub(super) struct PodGroups {
     pub(super) missing: Vec<String>,
     /// The metrics that count, in milli-units.
     pub(super) values: BTreeMap<String, i64>,
+}
+
+/// All that a calculation reads of a pod. It holds every pod of its target while it waits for metrics.
+pub(super) fn trimmed(pod: Pod) -> Pod {
+    let trim = |containers: Vec<Container>| -> Vec<Container> {
+        let trim = |Container { name, resources, restart_policy, .. }| Container {
+            name,
+            resources,
+            restart_policy,
+            ..Container::default()
+        };
+        containers.into_iter().map(trim).collect()
+    };
+    let ObjectMeta { name, namespace, deletion_timestamp, .. } = pod.metadata;
+    let PodSpec { containers, init_containers, resources, overhead, .. } = pod.spec.unwrap_or_default();
+    let (containers, init_containers) = (trim(containers), init_containers.map(trim));
+    Pod {
+        metadata: ObjectMeta { name, namespace, deletion_timestamp, ..ObjectMeta::default() },
+        spec: Some(PodSpec { containers, init_containers, resources, overhead, ..PodSpec::default() }),
+        status: pod.status.map(|PodStatus { phase, conditions, start_time, .. }| PodStatus {
+            phase,
+            conditions,
+            start_time,
+            ..PodStatus::default()
+        }),
+    }
 }
 
 fn phase(pod: &Pod) -> &str {

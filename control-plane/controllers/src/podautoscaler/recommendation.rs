@@ -10,6 +10,7 @@ use skiff_kube::{Cached, Object};
 
 use super::error::SelectionError;
 use super::metric_source::{MetricContext, Proposal};
+use super::pods;
 use super::replica_calculator::Tolerance;
 use super::scale::ScaleTarget;
 use super::{HpaSync, SCALING_ACTIVE};
@@ -27,6 +28,9 @@ fn default_metric() -> MetricSpec {
     MetricSpec { type_: "Resource".to_owned(), resource, ..MetricSpec::default() }
 }
 
+/// Each is fetched for all pods, at every sync.
+const MAX_METRICS: usize = 64;
+
 fn selects(selector: &[Requirement], pod: &Cached<Pod>) -> bool {
     selector.iter().all(|requirement| requirement.matches(pod.label(&requirement.key)))
 }
@@ -34,6 +38,12 @@ fn selects(selector: &[Requirement], pod: &Cached<Pod>) -> bool {
 impl HpaSync<'_> {
     /// Sets `status.currentMetrics`, and returns the proposal with the most replicas.
     pub(super) async fn recommend(&mut self, target: &ScaleTarget, tolerance: Tolerance) -> Option<Proposal> {
+        if self.hpa.spec.metrics.as_ref().is_some_and(|metrics| metrics.len() > MAX_METRICS) {
+            let message = format!("the HPA is beyond the limit of {MAX_METRICS} metrics");
+            self.set_condition(SCALING_ACTIVE, false, "TooManyMetrics", &message);
+            self.warning("TooManyMetrics", message);
+            return None;
+        }
         let pods =
             self.select_pods(target.selector()).inspect_err(|error| self.report_selection(error)).ok()?;
         let context = MetricContext {
@@ -100,7 +110,7 @@ impl HpaSync<'_> {
         if hpas.len() > 1 {
             return Err(SelectionError::Ambiguous { selector: selector.to_owned(), hpas });
         }
-        Ok(pods.iter().map(Cached::decode).collect::<Result<_, _>>()?)
+        Ok(pods.iter().map(|pod| pod.decode().map(pods::trimmed)).collect::<Result<_, _>>()?)
     }
 
     fn report_selection(&mut self, error: &SelectionError) {

@@ -64,7 +64,11 @@ impl StatefulPodControl<'_> {
             }
             let (name, pod) =
                 (claim.name(), format!("Pod {} in StatefulSet {}", self.pod_name(ordinal), self.set.name()));
-            match self.context.create(self.claims, &claim).await {
+            let created = async {
+                self.claim_allowance.take(claim.encode().len())?;
+                self.context.create(self.claims, &claim).await
+            };
+            match created.await {
                 Ok(_) => self.context.normal(
                     self.set,
                     "SuccessfulCreate",

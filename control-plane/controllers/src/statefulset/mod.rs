@@ -18,6 +18,7 @@ use self::pod_control::StatefulPodControl;
 use self::state::{StatefulSetState, ordinal};
 use crate::history::History;
 use crate::manager::ControllerContext;
+use crate::util::allowance::Allowance;
 use crate::util::controller_ref::{ControllerRefManager, owner_keys};
 use crate::util::pod::{PodSummary, next_available};
 
@@ -76,7 +77,15 @@ impl Controller for StatefulSetController {
         let pods = PodSummary::all(&manager.claim_named(&self.pods, &is_member).await?)?;
         let state = StatefulSetState::new(set, spec, &history, pods);
 
-        let control = StatefulPodControl { context, pods: &self.pods, claims: &self.claims, set, spec };
+        let control = StatefulPodControl {
+            context,
+            pods: &self.pods,
+            claims: &self.claims,
+            set,
+            spec,
+            pod_allowance: Allowance::new(&self.pods, &key.namespace),
+            claim_allowance: Allowance::new(&self.claims, &key.namespace),
+        };
         let applied = control.apply(&state, &state.plan()).await;
         context.update_status(&self.sets, set, state.status(set)).await?;
         applied?;

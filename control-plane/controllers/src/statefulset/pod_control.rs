@@ -12,8 +12,10 @@ use skiff_kube::{Error, Lister, Object};
 
 use super::state::{Plan, StatefulSetState};
 use crate::history::{CONTROLLER_REVISION_HASH, revision_template};
+use crate::util::allowance::{Allowance, limit_exceeded};
 use crate::util::pod::PodSummary;
-use crate::util::pod_control::{BURST_REPLICAS, MAX_BATCH, pod_from_template};
+use crate::util::pod_control::{BURST_REPLICAS, batches, max_batch, pod_from_template};
+use crate::volume::MAX_CLAIM_TEMPLATES;
 
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const POD_INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";
@@ -25,6 +27,8 @@ pub(super) struct StatefulPodControl<'a> {
     pub(super) claims: &'a Lister<PersistentVolumeClaim>,
     pub(super) set: &'a StatefulSet,
     pub(super) spec: &'a StatefulSetSpec,
+    pub(super) pod_allowance: Allowance<'a, Pod>,
+    pub(super) claim_allowance: Allowance<'a, PersistentVolumeClaim>,
 }
 
 impl StatefulPodControl<'_> {
@@ -41,6 +45,12 @@ impl StatefulPodControl<'_> {
 
     /// Repairs the pods that exist, and carries out a plan.
     pub(super) async fn apply(&self, state: &StatefulSetState<'_>, plan: &Plan) -> Result<(), Error> {
+        if self.claim_templates().len() > MAX_CLAIM_TEMPLATES {
+            let message =
+                format!("the StatefulSet is beyond the limit of {MAX_CLAIM_TEMPLATES} volumeClaimTemplates");
+            self.context.warning(self.set, "FailedCreate", &message);
+            return Err(limit_exceeded(message));
+        }
         for (&ordinal, pod) in &state.pods {
             // Before a condemned pod is deleted, or its claims would stay.
             self.update_claim_owners(ordinal, pod, !state.ordinals.contains(&ordinal)).await?;
@@ -54,11 +64,11 @@ impl StatefulPodControl<'_> {
                 Err::<(), Error>(error) if error.is_namespace_terminating() => return Ok(()),
                 created => created?,
             }
-            (rest, batch) = (later, (batch * 2).min(MAX_BATCH));
+            (rest, batch) = (later, (batch * 2).min(max_batch(self.set.encode().len())));
         }
         let pods: Vec<&PodSummary> =
             plan.delete.iter().filter_map(|ordinal| state.pods.get(ordinal)).take(BURST_REPLICAS).collect();
-        for batch in pods.chunks(MAX_BATCH) {
+        for batch in batches(&pods) {
             join_all(batch.iter().map(|pod| self.delete(pod)))
                 .await
                 .into_iter()
@@ -77,6 +87,7 @@ impl StatefulPodControl<'_> {
         let pod = self.new_pod(revision, ordinal)?;
         self.check_claims_not_stale(ordinal)?;
         let created = async {
+            self.pod_allowance.take(pod.encode().len())?;
             self.create_missing_claims(ordinal).await?;
             self.context.create(self.pods, &pod).await.map(drop)
         };

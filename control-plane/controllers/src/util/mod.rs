@@ -1,5 +1,6 @@
 //! What several controllers share. Upstream: the top of `pkg/controller`.
 
+pub(crate) mod allowance;
 pub(crate) mod controller_ref;
 pub(crate) mod hash;
 pub(crate) mod int_or_percent;

@@ -13,6 +13,15 @@ use skiff_kube::{Cached, Error, ObjectKey, conditions};
 /// The condition of a pod that is about to be deleted through no fault of its own.
 pub(crate) const DISRUPTION_TARGET: &str = "DisruptionTarget";
 const POD_DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+/// The annotation and label with a pod's completion index.
+pub(crate) const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-index";
+/// The annotation that counts the earlier failures of a pod's index.
+pub(crate) const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
+/// The same for failures that the `podFailurePolicy` ignores.
+pub(crate) const IGNORED_FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
+/// A summary drops all other annotations, of which each pod may have thousands.
+const KEPT_ANNOTATIONS: [&str; 4] =
+    [POD_DELETION_COST, COMPLETION_INDEX, FAILURE_COUNT, IGNORED_FAILURE_COUNT];
 
 /// The fields of a pod that decide how it counts. A reconcile reads all pods of its owner, and decoding their
 /// specs would take most of its time.
@@ -75,7 +84,11 @@ fn seconds(time: Option<&Time>) -> i64 {
 
 impl PodSummary {
     pub(crate) fn new(cached: &Cached<Pod>) -> Result<PodSummary, Error> {
-        Ok(PodSummary { fields: Arc::new(cached.project()?), cached: cached.clone() })
+        let mut fields: Fields = cached.project()?;
+        if let Some(annotations) = &mut fields.metadata.annotations {
+            annotations.retain(|key, _| KEPT_ANNOTATIONS.contains(&key.as_str()));
+        }
+        Ok(PodSummary { fields: Arc::new(fields), cached: cached.clone() })
     }
 
     pub(crate) fn all(pods: &[Cached<Pod>]) -> Result<Vec<PodSummary>, Error> {
@@ -158,6 +171,7 @@ impl PodSummary {
         self.fields.status.container_statuses.iter().flatten().map(|container| container.restart_count).max()
     }
 
+    /// One of [`KEPT_ANNOTATIONS`].
     pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
         self.fields.metadata.annotations.as_ref()?.get(key).map(String::as_str)
     }

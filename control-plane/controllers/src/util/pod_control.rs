@@ -10,12 +10,24 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Error, Lister, Object};
 
+use super::allowance::Allowance;
 use super::pod::PodSummary;
 
 /// Pods that one reconcile creates or deletes.
 pub(crate) const BURST_REPLICAS: usize = 500;
-/// Requests in flight for one owner.
-pub(crate) const MAX_BATCH: usize = 32;
+/// Requests in flight for one owner, and the JSON of their pods.
+const MAX_BATCH: usize = 32;
+const MAX_BATCH_BYTES: usize = 512 << 10;
+
+/// How many pods of this size are written at a time.
+pub(crate) fn max_batch(pod_bytes: usize) -> usize {
+    (MAX_BATCH_BYTES / pod_bytes.max(1)).clamp(1, MAX_BATCH)
+}
+
+/// Pods in the batches that they are deleted in.
+pub(crate) fn batches<'a, 'b>(pods: &'a [&'b PodSummary]) -> std::slice::Chunks<'a, &'b PodSummary> {
+    pods.chunks(max_batch(pods.iter().map(|pod| pod.cached.json().len()).max().unwrap_or(0)))
+}
 
 /// A pod from a template, controlled by `owner`, with the `generateName` of its name and a dash.
 pub(crate) fn pod_from_template(template: &PodTemplateSpec, owner: &impl Object) -> Pod {
@@ -51,9 +63,12 @@ impl<'a> PodControl<'a> {
         pod: &(dyn Fn(usize) -> Pod + Sync),
     ) -> Result<(), Error> {
         let (mut created, mut batch) = (0, 1);
+        let allowance = Allowance::new(self.pods, self.namespace());
         while created < count {
             let size = batch.min(count - created);
-            let results = join_all((created..created + size).map(|index| self.create_one(pod(index)))).await;
+            let bodies: Vec<Vec<u8>> = (created..created + size).map(|index| pod(index).encode()).collect();
+            let limit = max_batch(bodies[0].len());
+            let results = join_all(bodies.into_iter().map(|body| self.create_one(body, &allowance))).await;
             match results.into_iter().rev().find_map(Result::err) {
                 // The owner goes with its namespace.
                 Some(error) if error.is_namespace_terminating() => return Ok(()),
@@ -65,13 +80,17 @@ impl<'a> PodControl<'a> {
                     );
                     return Err(error);
                 }
-                None => (created, batch) = (created + size, (batch * 2).min(MAX_BATCH)),
+                None => (created, batch) = (created + size, (batch * 2).min(limit)),
             }
         }
         Ok(())
     }
 
-    async fn create_one(&self, pod: Pod) -> Result<(), Error> {
+    fn namespace(&self) -> &str {
+        self.owner.namespace.as_deref().unwrap_or_default()
+    }
+
+    async fn create_one(&self, body: Vec<u8>, allowance: &Allowance<'_, Pod>) -> Result<(), Error> {
         #[derive(Deserialize)]
         struct Created {
             metadata: Metadata,
@@ -80,7 +99,8 @@ impl<'a> PodControl<'a> {
         struct Metadata {
             name: String,
         }
-        let request = self.pods.resource().create(pod.namespace(), pod.encode());
+        allowance.take(body.len())?;
+        let request = self.pods.resource().create(self.namespace(), body);
         let created: Created = serde_json::from_slice(&self.context.write(self.pods, request).await?)?;
         self.context.recorder().normal(
             &self.owner,
@@ -92,7 +112,7 @@ impl<'a> PodControl<'a> {
 
     /// Deletes the first [`BURST_REPLICAS`] pods; their events requeue the owner for the rest.
     pub(crate) async fn delete(&self, pods: &[&PodSummary]) -> Result<(), Error> {
-        for batch in pods[..pods.len().min(BURST_REPLICAS)].chunks(MAX_BATCH) {
+        for batch in batches(&pods[..pods.len().min(BURST_REPLICAS)]) {
             join_all(batch.iter().map(|pod| self.delete_one(pod)))
                 .await
                 .into_iter()

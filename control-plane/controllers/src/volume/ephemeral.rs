@@ -8,9 +8,11 @@ use skiff_kube::core::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership, pod, storage};
 
+use super::MAX_CLAIM_TEMPLATES;
 use super::index::Index;
 use super::pod_claims::{self, PodClaims};
 use crate::manager::ControllerContext;
+use crate::util::allowance::Allowance;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims) = (context.lister()?, context.lister()?);
@@ -52,10 +54,18 @@ impl Controller for EphemeralController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(pod) = self.pods.get_decoded(key)?.filter(|pod| !pod.is_deleting()) else { return Ok(None) };
-        for volume in pod::spec(&pod).volumes.iter().flatten() {
+        let volumes: Vec<_> =
+            pod::spec(&pod).volumes.iter().flatten().filter(|volume| volume.ephemeral.is_some()).collect();
+        if volumes.len() > MAX_CLAIM_TEMPLATES {
+            let message = format!("the pod is beyond the limit of {MAX_CLAIM_TEMPLATES} ephemeral volumes");
+            context.warning(&pod, "FailedBinding", message);
+            return Ok(None);
+        }
+        let allowance = Allowance::new(&self.claims, &key.namespace);
+        for volume in volumes {
             let template = volume.ephemeral.as_ref().and_then(|source| source.volume_claim_template.as_ref());
             let Some((template, name)) = template.zip(storage::claim_name(&pod, volume)) else { continue };
-            match self.ensure_claim(context, &pod, &name, template).await {
+            match self.ensure_claim(context, &pod, &name, template, &allowance).await {
                 Ok(()) => {}
                 Err(error) if error.is_namespace_terminating() => return Ok(None),
                 // The cache lags; the next attempt sees whose claim that is.
@@ -81,6 +91,7 @@ impl EphemeralController {
         pod: &Pod,
         name: &str,
         template: &PersistentVolumeClaimTemplate,
+        allowance: &Allowance<'_, PersistentVolumeClaim>,
     ) -> Result<(), Error> {
         let key = ObjectKey::new(pod.namespace(), name);
         if let Some(claim) = self.claims.get_decoded(&key)? {
@@ -97,6 +108,7 @@ impl EphemeralController {
             ..ObjectMeta::default()
         };
         let claim = PersistentVolumeClaim { metadata, spec: Some(template.spec.clone()), status: None };
+        allowance.take(claim.encode().len())?;
         context.create(&self.claims, &claim).await.map(drop)
     }
 }

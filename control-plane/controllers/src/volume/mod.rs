@@ -20,6 +20,9 @@ use crate::manager::ControllerContext;
 /// On a volume: its capacity before an expansion that its file system has not had yet.
 const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
+/// The claims that are created for one pod, from its ephemeral volumes or its StatefulSet.
+pub(crate) const MAX_CLAIM_TEMPLATES: usize = 100;
+
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     persistentvolume::start(context)?;
     attachdetach::start(context)?;

@@ -2,6 +2,8 @@
 //!
 //! Upstream: `pkg/controller/volume/common`.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use skiff_kube::core::{PersistentVolumeClaim, Pod};
@@ -64,7 +66,8 @@ impl PodClaims {
     }
 
     pub(super) fn keys(&self) -> Vec<ObjectKey> {
-        self.claims().map(|(name, _)| ObjectKey::new(&self.metadata.namespace, &name)).collect()
+        let names: BTreeSet<String> = self.claims().map(|(name, _)| name).collect();
+        names.iter().map(|name| ObjectKey::new(&self.metadata.namespace, name)).collect()
     }
 
     pub(super) fn ephemeral_keys(&self) -> Vec<ObjectKey> {
@@ -72,12 +75,21 @@ impl PodClaims {
         ephemeral.map(|(name, _)| ObjectKey::new(&self.metadata.namespace, &name)).collect()
     }
 
+    fn owns(&self, claim: &PersistentVolumeClaim) -> bool {
+        skiff_kube::ownership::controller_of(&claim.metadata)
+            .is_some_and(|owner| owner.uid == self.metadata.uid)
+    }
+
+    /// Whether it names a claim, and may use it.
+    pub(super) fn uses(&self, claim: &PersistentVolumeClaim) -> bool {
+        self.claims().any(|(name, ephemeral)| name == claim.name() && (!ephemeral || self.owns(claim)))
+    }
+
     /// Whether it keeps a claim from being deleted. A pod that is not scheduled yet does not.
     pub(crate) fn protects(&self, claim: &PersistentVolumeClaim) -> bool {
         // The claim of an ephemeral volume may hold up its pod's deletion in turn.
         let is_shut_down = self.metadata.deletion_grace_period_seconds == Some(0);
-        let controller = skiff_kube::ownership::controller_of(&claim.metadata);
-        let is_owner = controller.is_some_and(|owner| owner.uid == self.metadata.uid);
+        let is_owner = self.owns(claim);
         let mut claims = self.claims();
         self.spec.node_name.as_ref().is_some_and(|node| !node.is_empty())
             && claims

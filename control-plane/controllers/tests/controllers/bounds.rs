@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_apiserver::engine::{Propagation, Target};
 
-use crate::cluster::{Cluster, names, template};
+use crate::cluster::{Cluster, names, pod, template};
 
 const HUGE: i64 = 2_000_000_000;
 
@@ -109,4 +109,73 @@ async fn custom_objects_go_whichever_versions_are_served() {
     cluster.until_at(&cluster.target(place), |found| found.is_none()).await;
     let things = define().await;
     assert_eq!(cluster.client.get(&Target::new(&things, "default", "t")).await.unwrap_err().code(), 404);
+}
+
+#[tokio::test]
+async fn an_object_beyond_a_limit_gets_an_event_and_holds_up_no_other() {
+    let cluster = Cluster::start().await;
+    let list = |count: usize, item: &dyn Fn(usize) -> Value| (0..count).map(item).collect::<Value>();
+    let claim =
+        json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
+    let mut stateful = workload("stateful", 1);
+    stateful["spec"]["volumeClaimTemplates"] =
+        list(101, &|n| json!({ "metadata": { "name": format!("v{n}") }, "spec": claim }));
+    cluster.create("apps", "statefulsets", stateful).await;
+    let mut large = pod("large", "large", "i");
+    let source = json!({ "volumeClaimTemplate": { "spec": claim } });
+    large["spec"]["volumes"] = list(101, &|n| json!({ "name": format!("v{n}"), "ephemeral": source }));
+    large["spec"]["tolerations"] = list(1001, &|n| json!({ "key": format!("k{n}"), "operator": "Exists" }));
+    cluster.create("", "pods", large).await;
+    let metric = json!({ "type": "Resource", "resource": { "name": "cpu", "target": { "type": "Utilization", "averageUtilization": 1 } } });
+    let target = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "stateful" });
+    let spec = json!({ "scaleTargetRef": target, "maxReplicas": 2, "metrics": vec![metric; 65] });
+    cluster
+        .create(
+            "autoscaling",
+            "horizontalpodautoscalers",
+            json!({ "metadata": { "name": "hpa" }, "spec": spec }),
+        )
+        .await;
+
+    // Each pod needs a slice of its own, with all ports.
+    for number in 1..=26 {
+        let mut pod = pod(&format!("web-{number}"), "web", "i");
+        pod["spec"]["containers"][0]["ports"][0]["containerPort"] = number.into();
+        cluster.create("", "pods", pod).await;
+    }
+    cluster
+        .until_all("", "pods", |all| {
+            all.iter().filter(|pod| pod["status"]["podIP"].is_string()).count() == 26
+        })
+        .await;
+    for (name, ports, selector) in [
+        ("wide", 2000, json!({ "app": "web" })),
+        ("manual", 1, Value::Null),
+        ("plain", 1, json!({ "app": "web" })),
+    ] {
+        let ports = list(ports, &|n| json!({ "name": format!("p{n}"), "port": n + 1, "targetPort": "web" }));
+        let spec = json!({ "selector": selector, "ports": ports });
+        cluster.create("", "services", json!({ "metadata": { "name": name }, "spec": spec })).await;
+    }
+    let subsets = list(
+        11,
+        &|n| json!({ "addresses": [{ "ip": format!("10.42.9.{}", n + 1) }], "ports": [{ "port": n + 1 }] }),
+    );
+    let metadata = json!({ "name": "manual", "annotations": { "a": "x".repeat(200_000) } });
+    cluster.create("", "endpoints", json!({ "metadata": metadata, "subsets": subsets })).await;
+
+    for (name, reason, limit) in [
+        ("stateful", "FailedCreate", "100 volumeClaimTemplates"),
+        ("large", "FailedBinding", "100 ephemeral volumes"),
+        ("large", "FailedScheduling", "1000 tolerations"),
+        ("hpa", "TooManyMetrics", "64 metrics"),
+        ("wide", "FailedToUpdateEndpointSlices", "50000 ports"),
+        ("manual", "FailedToUpdateEndpointSlices", "2097152 bytes"),
+    ] {
+        let message = cluster.until_event(name, reason).await["message"].to_string();
+        assert!(message.contains(&format!("limit of {limit}")), "{message}");
+    }
+    let slices = cluster.until_all("discovery.k8s.io", "endpointslices", |all| all.len() >= 26).await;
+    assert!(names(&slices).iter().all(|name| name.starts_with("plain-")));
+    assert!(cluster.list("", "persistentvolumeclaims").await.is_empty());
 }

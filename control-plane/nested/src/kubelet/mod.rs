@@ -218,6 +218,8 @@ enum Refusal {
     Unsupported(String),
     #[error("the host's policy forbids it: {0}")]
     Forbidden(String),
+    #[error("it is beyond the limit of {0} {1}")]
+    Limit(usize, &'static str),
 }
 
 impl Refusal {
@@ -225,6 +227,7 @@ impl Refusal {
         match self {
             Refusal::Unsupported(_) => "Unsupported",
             Refusal::Forbidden(_) => "Forbidden",
+            Refusal::Limit(..) => "LimitExceeded",
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The inner scheduler has seen to affinities, tolerations and priorities. On the host they would be the tenant's
 //! word against the host's, and are replaced by the Cluster's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use skiff_kube::core::{
@@ -26,14 +26,20 @@ use crate::names::{self, digest};
 const FIELD_PREFIX: &str = "field.skiff.io/";
 const MAX_HOSTNAME: usize = 63;
 const MAX_NAMESERVERS: usize = 3;
+const MAX_CONTAINERS: usize = 256;
+const MAX_READINESS_GATES: usize = 100;
+/// Each takes a request to the inner API server.
+const MAX_TOKENS: usize = 64;
+/// Every container of the host's pod lists the variables of all Services.
+const MAX_SERVICE_VARIABLES: usize = 20_000;
 
 /// A pod for the host, and what must be there before it.
 #[derive(Default)]
 pub(super) struct Translated {
     pub(super) pod: Pod,
     /// The inner names of what it refers to.
-    pub(super) config_maps: Vec<String>,
-    pub(super) secrets: Vec<String>,
+    pub(super) config_maps: BTreeSet<String>,
+    pub(super) secrets: BTreeSet<String>,
     /// The tokens of its token Secret, by their keys.
     pub(super) tokens: BTreeMap<String, ServiceAccountTokenProjection>,
 }
@@ -54,6 +60,12 @@ pub(super) fn translate(
     check: PodSecurityCheck,
 ) -> Result<Translated, Refusal> {
     let links = links(settings, inner, services);
+    let given = pod::spec(inner);
+    let containers = pod::containers(inner).count() + given.ephemeral_containers.iter().flatten().count();
+    within(containers, MAX_CONTAINERS, "containers")?;
+    within(given.readiness_gates.iter().flatten().count(), MAX_READINESS_GATES, "readiness gates")?;
+    let variables = "Service variables in all containers; set enableServiceLinks to false";
+    within(containers * links.len(), MAX_SERVICE_VARIABLES, variables)?;
     let mut translator =
         Translator { settings, inner, links, annotations: BTreeMap::new(), needs: Translated::default() };
     let spec = translator.spec()?;
@@ -89,6 +101,10 @@ fn links(settings: &Settings, inner: &Pod, mut services: Vec<Arc<Service>>) -> V
     }));
     let variables = skiff_kubelet::service_variables(inner, &services);
     variables.into_iter().map(|(name, value)| EnvVar { name, value: Some(value), value_from: None }).collect()
+}
+
+fn within(count: usize, limit: usize, what: &'static str) -> Result<(), Refusal> {
+    if count > limit { Err(Refusal::Limit(limit, what)) } else { Ok(()) }
 }
 
 fn unsupported<T>(what: impl Into<String>) -> Result<T, Refusal> {
@@ -202,12 +218,12 @@ impl Translator<'_> {
 
     fn config_map(&mut self, name: &mut String) {
         let inner = self.rename(name);
-        self.needs.config_maps.push(inner);
+        self.needs.config_maps.insert(inner);
     }
 
     fn secret(&mut self, name: &mut String) {
         let inner = self.rename(name);
-        self.needs.secrets.push(inner);
+        self.needs.secrets.insert(inner);
     }
 
     /// Addresses are the same in both clusters.
@@ -215,7 +231,8 @@ impl Translator<'_> {
         if let Some(field) = field.as_mut().filter(|field| !field.field_path.starts_with("status.")) {
             let key = format!("{FIELD_PREFIX}{}", digest(&[&field.field_path]));
             self.annotations
-                .insert(key.clone(), downward::field(self.inner, &field.field_path).unwrap_or_default());
+                .entry(key.clone())
+                .or_insert_with(|| downward::field(self.inner, &field.field_path).unwrap_or_default());
             field.field_path = format!("metadata.annotations['{key}']");
         }
     }
@@ -231,12 +248,8 @@ impl Translator<'_> {
             source.secret_key_ref.iter_mut().for_each(|from| self.secret(&mut from.name));
             self.field(&mut source.field_ref);
         }
-        let links: Vec<_> = self
-            .links
-            .iter()
-            .filter(|link| variables.iter().all(|own| own.name != link.name))
-            .cloned()
-            .collect();
+        let own: HashSet<&String> = variables.iter().map(|variable| &variable.name).collect();
+        let links: Vec<_> = self.links.iter().filter(|link| !own.contains(&link.name)).cloned().collect();
         variables.splice(..0, links);
         for source in sources.iter_mut().flatten() {
             source.config_map_ref.iter_mut().for_each(|from| self.config_map(&mut from.name));
@@ -301,6 +314,7 @@ impl Translator<'_> {
         downward_api.iter_mut().for_each(|source| self.files(&mut source.items));
         // The host's kubelet would project a token of the host.
         if let Some(token) = service_account_token.take() {
+            within(self.needs.tokens.len() + 1, MAX_TOKENS, "service account tokens")?;
             let key = format!("token-{}", self.needs.tokens.len());
             let items = Some(vec![KeyToPath { key: key.clone(), mode: None, path: token.path.clone() }]);
             *secret = Some(SecretProjection {
@@ -327,6 +341,25 @@ mod tests {
         translate(&settings("a"), &object(json!({"metadata": metadata, "spec": spec})), Vec::new(), |_, _| {
             Ok(())
         })
+    }
+
+    #[test]
+    fn a_pod_that_would_multiply_on_the_host_is_refused() {
+        let containers = |count| vec![json!({"name": "c"}); count];
+        let sources = vec![json!({"serviceAccountToken": {"path": "t"}}); 65];
+        let tokens = json!({"containers": [], "volumes": [{"name": "v", "projected": {"sources": sources}}]});
+        assert!(matches!(translated(tokens), Err(Refusal::Limit(64, _))));
+        assert!(matches!(translated(json!({"containers": containers(257)})), Err(Refusal::Limit(256, _))));
+        let ports: Vec<_> = (1..=100).map(|port| json!({"port": port})).collect();
+        let metadata = json!({"name": "web", "namespace": "shop"});
+        let service = json!({"metadata": metadata, "spec": {"clusterIP": "10.43.9.9", "ports": ports}});
+        for has_links in [true, false] {
+            let spec = json!({"containers": containers(100), "enableServiceLinks": has_links});
+            let pod = object(json!({"metadata": metadata, "spec": spec}));
+            let result =
+                translate(&settings("a"), &pod, vec![Arc::new(object(service.clone()))], |_, _| Ok(()));
+            assert_eq!(matches!(result, Err(Refusal::Limit(20_000, _))), has_links);
+        }
     }
 
     #[test]
@@ -357,7 +390,7 @@ mod tests {
             "{pod}"
         );
         assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
-        assert_eq!((done.secrets.len(), done.config_maps.len(), done.tokens.len()), (9, 8, 1));
+        assert_eq!((done.secrets.len(), done.config_maps.len(), done.tokens.len()), (1, 1, 1));
     }
 
     #[test]

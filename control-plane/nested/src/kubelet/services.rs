@@ -3,6 +3,7 @@
 //! A copy asks for the inner Service's cluster IP and node ports. The inner cluster allocates them without knowing
 //! the host's, so the host may refuse; the copy then takes others, and the inner Service is told.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
@@ -45,8 +46,9 @@ fn ports(service: &Service) -> impl Iterator<Item = &ServicePort> {
     service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
 }
 
-fn node_port(service: &Service, port: &ServicePort) -> Option<i32> {
-    ports(service).find(|found| found.name == port.name)?.node_port
+/// By the names of its ports.
+fn node_ports(service: &Service) -> HashMap<&Option<String>, i32> {
+    ports(service).filter_map(|port| Some((&port.name, port.node_port?))).collect()
 }
 
 #[async_trait]
@@ -103,10 +105,11 @@ impl Copied for Service {
         let (mut spec, old) =
             (desired.spec.clone().unwrap_or_default(), self.spec.clone().unwrap_or_default());
         if spec.type_.as_deref() != Some("ClusterIP") {
+            let allocated = node_ports(self);
             spec.ports
                 .iter_mut()
                 .flatten()
-                .for_each(|port| port.node_port = port.node_port.or(node_port(self, port)));
+                .for_each(|port| port.node_port = port.node_port.or(allocated.get(&port.name).copied()));
         }
         let needs_health_check =
             spec.type_ == old.type_ && spec.external_traffic_policy == old.external_traffic_policy;
@@ -131,6 +134,7 @@ impl Copied for Service {
             true => Some(context.settings.server.ip().to_string()),
             false => copy.and_then(ip_of).filter(|ip| Some(ip) != ip_of(self).as_ref()),
         };
+        let allocated = copy.map(node_ports).unwrap_or_default();
         let told = modify(&context.inner, self, "", |service| {
             match host_ip.clone() {
                 Some(ip) => {
@@ -139,8 +143,7 @@ impl Copied for Service {
                 None => service.metadata.annotations.iter_mut().for_each(|all| drop(all.remove(HOST_IP))),
             }
             for port in service.spec.iter_mut().flat_map(|spec| spec.ports.iter_mut().flatten()) {
-                port.node_port =
-                    port.node_port.map(|own| copy.and_then(|copy| node_port(copy, port)).unwrap_or(own));
+                port.node_port = port.node_port.map(|own| allocated.get(&port.name).copied().unwrap_or(own));
             }
         })
         .await?;

@@ -10,7 +10,8 @@ use skiff_kube::{Error, Object, ObjectKey, storage};
 
 use super::bind::{annotate, update};
 use super::{Counterpart, PersistentVolumeController, matching};
-use crate::volume::pod_claims::{self, PodClaims};
+use crate::util::mentions;
+use crate::volume::pod_claims::PodClaims;
 use crate::volume::{claim_phase, claim_ref, claim_uid, elapsed, optional, volume_key};
 
 /// A pending claim's event is repeated before it expires: after the claim's age, within these bounds.
@@ -142,11 +143,14 @@ impl PersistentVolumeController {
     }
 
     fn report_delayed_binding(&self, context: &ReconcileContext, claim: &PersistentVolumeClaim) {
-        let (pods, key) = (self.pods.list(claim.namespace()), claim.key());
+        let pods = self.pods.list(claim.namespace());
         let waiting = pods.iter().filter(|pod| {
             self.pods.node_name(pod).is_empty()
-                && PodClaims::of(pod).is_some_and(|claims| claims.keys().contains(&key))
-                && pod.decode().is_ok_and(|pod| pod_claims::needs(&pod, claim))
+                && !pod.is_deleting()
+                && !self.pods.is_terminal(pod)
+                // The claim of an ephemeral volume is named after its pod.
+                && (claim.name().starts_with(pod.name()) || mentions(pod, claim.name()))
+                && PodClaims::of(pod).is_some_and(|claims| claims.uses(claim))
         });
         let (reason, message) = match waiting.map(|pod| pod.name()).collect::<Vec<_>>().as_slice() {
             [] => {
