@@ -65,6 +65,19 @@ async fn a_lease_changes_hands_when_it_is_released_or_after_its_holders_duration
 }
 
 #[tokio::test]
+async fn the_extended_lease_of_a_lost_server_is_taken_after_its_short_duration() {
+    let cluster = Cluster::idle().await;
+    let metadata = json!({ "name": "test", "annotations": { "skiff.io/short-lease-duration-seconds": "2" } });
+    let lease =
+        json!({ "metadata": metadata, "spec": { "holderIdentity": "lost", "leaseDurationSeconds": 1800 } });
+    let leases = cluster.client.resource("coordination.k8s.io", "leases").unwrap();
+    cluster.client.create(&leases, "kube-system", lease).await.unwrap();
+    let began = Instant::now();
+    Candidate::start(&cluster, "a", 3600).leads().await;
+    assert!(began.elapsed() >= Duration::from_secs(2));
+}
+
+#[tokio::test]
 async fn the_tasks_of_a_leader_that_was_frozen_do_not_run_again() {
     let cluster = Cluster::idle().await;
     let (mut candidate, steps) = (Candidate::start(&cluster, "a", 2), Arc::new(AtomicUsize::new(0)));

@@ -1,0 +1,108 @@
+//! A server that nobody attends to: its clock is wrong, it keeps crashing, and its disk wears out.
+
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::PathBuf;
+use std::process::Command;
+
+use skiff_test_support::hosts::done;
+use skiff_testbed::{Cluster, Lab, Node, Options, eventually, expect_eq, require};
+
+use crate::SKIFF;
+
+const TOKEN: &str = "cat /var/lib/kubelet/pods/*/volumes/*/kube-api-access-*/token";
+
+/// The wall clock of the processes that [`Clock::skiff`] starts.
+struct Clock(tempfile::TempDir);
+
+impl Clock {
+    fn new() -> Clock {
+        let clock = Clock(tempfile::tempdir().unwrap());
+        let (dir, source) =
+            (clock.0.path().display(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/wrong_clock.c"));
+        let script =
+            format!("#!/bin/sh\nLD_PRELOAD='{dir}/clock.so' CLOCK_SHIFT='{dir}/shift' exec '{SKIFF}' \"$@\"");
+        std::fs::write(clock.skiff(), script).unwrap();
+        std::fs::set_permissions(clock.skiff(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        done(Command::new("cc").args(["-shared", "-fPIC", source, "-o", &format!("{dir}/clock.so")]))
+            .unwrap();
+        clock
+    }
+
+    fn skiff(&self) -> PathBuf {
+        self.0.path().join("skiff")
+    }
+
+    fn set_to_1970(&self) {
+        symlink((90 - skiff_kube::now_seconds()).to_string(), self.0.path().join("shift")).unwrap();
+    }
+
+    fn correct(&self) {
+        std::fs::remove_file(self.0.path().join("shift")).unwrap();
+    }
+}
+
+#[track_caller]
+fn wait_log(node: &Node, text: &str) {
+    eventually(&format!("{} has logged {text}", node.name()), || {
+        require(node.log().contains(text), node.log())
+    });
+}
+
+#[test]
+fn a_first_start_waits_for_the_clock() {
+    let (clock, lab) = (Clock::new(), Lab::start());
+    let server = Node::new(
+        lab.host(1, None),
+        &clock.skiff(),
+        ["server", "--disable-agent"].map(String::from).to_vec(),
+    );
+    clock.set_to_1970();
+    server.start();
+    wait_log(&server, "the system clock shows 1970-01-01");
+    clock.correct();
+    eventually("the API is served", || {
+        server
+            .host
+            .try_script("kubectl --kubeconfig /var/lib/skiff/server/cred/admin.kubeconfig get namespaces")
+    });
+}
+
+#[test]
+fn a_lone_server_extends_its_leases_and_recovers_from_a_boot_in_1970_and_from_a_crash_loop() {
+    let clock = Clock::new();
+    let cluster = Cluster::start(&clock.skiff(), Options::default());
+    let (server, ns) = (cluster.server(), cluster.namespace("edge"));
+    ns.run_pod("pod", "{}");
+    let lease =
+        || cluster.api.get("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler");
+    eventually("the lease is extended", || expect_eq(&lease()?["spec"]["leaseDurationSeconds"], 1800));
+
+    let first = server.host.script(TOKEN);
+    server.end("TERM");
+    clock.set_to_1970();
+    server.start();
+    eventually("the pod has a token of 1970", || {
+        require(server.host.try_script(TOKEN)? != first, "the first")
+    });
+    clock.correct();
+    let curl = "curl -sSf --cacert /var/lib/skiff/server/tls/server-ca.crt https://127.0.0.1:6443/api";
+    eventually("the pod's token is accepted", || {
+        server.host.try_script(&format!("{curl} --oauth2-bearer $({TOKEN})"))
+    });
+    eventually("the kubelet is reached", || ns.log("pod", "main"));
+
+    // A crash counts from the node's start. On a slow machine a run may last long enough not to count.
+    let mut joins = 2;
+    eventually("the status shows a crash loop", || {
+        let now = server.log().matches("the node has joined").count();
+        if now >= joins {
+            joins = now + 1;
+            server.crash();
+            server.start();
+        }
+        let status = server.host.script(&format!("{SKIFF} status 2>&1 || true"));
+        require(status.contains("crash loop"), status)
+    });
+    wait_log(server, "died 3 times in a row soon after its start, so its node is delayed by 15 s");
+    ns.kubectl().ok("delete pod pod --force");
+}
