@@ -119,6 +119,10 @@ bench-network: build runtime ## Measures the service proxy and DNS beside upstre
 bench-addons: build runtime ## Measures first start to Ingress answering, and claim to Running.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
+.PHONY: bench-flash
+bench-flash: build runtime ## Measures what an idle one-node cluster writes to its disk, for an hour.
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+
 bench-nested: build runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 

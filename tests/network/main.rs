@@ -3,6 +3,7 @@
 //!
 //! Most tests share two clusters ([`shared`]); those that damage theirs start their own.
 
+mod autonomy;
 mod coredns;
 mod dns;
 mod dual_stack;

@@ -7,6 +7,7 @@
 mod availability;
 mod bad_input;
 mod churn;
+mod edge;
 mod environment;
 mod eviction;
 mod images;

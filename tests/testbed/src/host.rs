@@ -77,6 +77,11 @@ impl Host {
         Host { keeper, init, number, families, dir, cgroup }
     }
 
+    /// Keeps injected faults from delaying a server's node. A real reboot does so by its new boot ID.
+    pub(crate) fn forget_crashes(&self) {
+        let _ = std::fs::remove_file(self.path("/var/lib/skiff/server/crashes.json"));
+    }
+
     pub(crate) fn init(&self) -> u32 {
         self.init
     }

@@ -95,7 +95,9 @@ impl Lab {
 
     /// Boots a host from the disk that [`Lab::power_off`] has left.
     pub fn power_on(&self, number: u8, disk: SavedDisk) -> Host {
-        self.connect(Host::boot(number, None, Some(disk), self.families))
+        let host = Host::boot(number, None, Some(disk), self.families);
+        host.forget_crashes();
+        self.connect(host)
     }
 
     fn connect(&self, host: Host) -> Host {

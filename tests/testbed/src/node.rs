@@ -107,6 +107,14 @@ impl Node {
     pub fn end(&self, signal: &str) {
         self.host.end(self.pid(), signal);
         *self.pid.lock() = None;
+        self.host.forget_crashes();
+    }
+
+    /// Kills Skiff. Unlike [`Node::end`], it counts towards a server's crash loop.
+    #[track_caller]
+    pub fn crash(&self) {
+        self.host.end(self.pid(), "KILL");
+        *self.pid.lock() = None;
     }
 
     /// Kills Skiff, containerd and the containers, and leaves what a reboot leaves of a node: its disk.

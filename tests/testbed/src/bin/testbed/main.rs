@@ -3,6 +3,7 @@
 mod bench_addons;
 mod bench_churn;
 mod bench_cluster;
+mod bench_flash;
 mod bench_nested;
 mod bench_network;
 mod bench_node;
@@ -18,6 +19,7 @@ enum Command {
     BenchAddons(bench_addons::Flags),
     BenchChurn(bench_churn::Flags),
     BenchCluster(bench_cluster::Flags),
+    BenchFlash(bench_flash::Flags),
     BenchNested(bench_nested::Flags),
     BenchNetwork(bench_network::Flags),
     BenchNode(bench_node::Flags),
@@ -29,6 +31,7 @@ fn main() -> ExitCode {
         Command::BenchAddons(flags) => bench_addons::run(flags),
         Command::BenchChurn(flags) => return bench_churn::run(flags),
         Command::BenchCluster(flags) => bench_cluster::run(flags),
+        Command::BenchFlash(flags) => return bench_flash::run(flags),
         Command::BenchNested(flags) => bench_nested::run(flags),
         Command::BenchNetwork(flags) => bench_network::run(flags),
         Command::BenchNode(flags) => bench_node::run(flags),
