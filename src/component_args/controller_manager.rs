@@ -9,8 +9,8 @@ use skiff_kube::controller::RateLimit;
 use skiff_kube::leaderelection::LeaderElectionConfig;
 
 use super::tables::{CONTROLLER_MANAGER, SCHEDULER};
-use super::{Arg, ArgError, leader_election};
-use crate::cli::Settings;
+use super::{Arg, ArgError, leader_election, values_with_default};
+use crate::cli::{Settings, value};
 
 /// The longest of the HPA's periods, as for those in an HPA's `spec.behavior`.
 const MAX_SECONDS: u64 = 3600;
@@ -36,8 +36,23 @@ impl ControllerManagerArgs {
     pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ArgError> {
         let mut args = ControllerManagerArgs::default();
         let (own, schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
+        let lifetime = value::duration(settings.text("certificate-lifetime")).unwrap_or(Duration::MAX);
         let controllers = leader_election::read(Component::Controllers, &own, warnings, |arg, warnings| {
-            args.set(arg, warnings)
+            match arg.name.as_str() {
+                "controllers" => {
+                    let value = values_with_default(&own, &arg.name, "*").join(",");
+                    CONTROLLER_MANAGER.ignore(&Arg { name: arg.name.clone(), value, ..*arg }, warnings)
+                }
+                // A shorter one is refused.
+                "cluster-signing-duration" if arg.duration().is_ok_and(|wanted| wanted >= lifetime) => {
+                    warnings.push(format!(
+                        "--{} {} has no effect: use --certificate-lifetime",
+                        arg.flag, arg.name
+                    ));
+                    Ok(())
+                }
+                _ => args.set(arg, warnings),
+            }
         })?;
         let scheduler =
             leader_election::read(Component::Scheduler, &schedulers, warnings, |arg, warnings| {

@@ -41,16 +41,48 @@ pub(crate) struct Arg {
     pub(crate) name: String,
     /// `true` for a bare name.
     pub(crate) value: String,
+    position: Position,
+}
+
+/// Where a value goes among those that K3s gives the flag.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    /// `name=value`
+    Instead,
+    /// `name-=value`
+    Before,
+    /// `name+=value`
+    After,
+}
+
+/// The values of a flag that may be repeated, and for which K3s has a default.
+pub(crate) fn values_with_default(args: &[Arg], name: &str, default: &str) -> Vec<String> {
+    let mut args = args.iter().filter(|arg| arg.name == name).peekable();
+    let keeps_default = args.peek().is_none_or(|first| first.position != Position::Instead);
+    let mut values = Vec::from_iter(keeps_default.then(|| default.to_owned()));
+    for arg in args {
+        values.insert(if arg.position == Position::Before { 0 } else { values.len() }, arg.value.clone());
+    }
+    values
 }
 
 impl Arg {
     fn parse(flag: &'static str, text: &str) -> Arg {
         let (name, value) = text.split_once('=').unwrap_or((text, "true"));
-        // `name+=` and `name-=` add to K3s's default, and lists add up here anyway.
+        let position = match name.trim().chars().next_back() {
+            Some('-') => Position::Before,
+            Some('+') => Position::After,
+            _ => Position::Instead,
+        };
         let name = name.trim().trim_start_matches('-').trim_end_matches(['+', '-']);
         // Text after a space is a value that has lost its `=`.
         let (name, value) = name.split_once(' ').unwrap_or((name, value));
-        Arg { flag, name: name.to_ascii_lowercase().replace('_', "-"), value: value.trim().to_owned() }
+        Arg {
+            flag,
+            name: name.to_ascii_lowercase().replace('_', "-"),
+            value: value.trim().to_owned(),
+            position,
+        }
     }
 
     pub(crate) fn invalid(&self, problem: impl ToString) -> ArgError {

@@ -118,21 +118,23 @@ pub(crate) static APISERVER: Component = Component {
         ("strict-transport-security-directives", Refused("no Strict-Transport-Security header is sent")),
         ("runtime-config", Switches(has_false)),
         ("enable-logs-handler", Stricter("false")),
-        ("enable-priority-and-fairness", Stricter("true")),
+        ("enable-aggregator-routing enable-priority-and-fairness", Stricter("true")),
+        ("requestheader-extra-headers-prefix", Stricter("X-Remote-Extra-")),
+        ("requestheader-group-headers", Stricter("X-Remote-Group")),
+        ("requestheader-username-headers", Stricter("X-Remote-User")),
         (
             "advertise-address aggregator-reject-forwarding-redirect audit-log-batch-* audit-log-compress \
              audit-log-format audit-log-truncate-* audit-log-version audit-webhook-* authorization-webhook-* cert-dir \
              coordinated-leadership-* cors-allowed-origins debug-socket-path \
              delete-collection-workers emulation-forward-compatible \
-             enable-aggregator-routing enable-garbage-collector endpoint-reconciler-type etcd-compaction-interval \
+             enable-garbage-collector endpoint-reconciler-type etcd-compaction-interval \
              etcd-count-metric-poll-period etcd-db-metric-poll-interval etcd-healthcheck-timeout \
              etcd-readycheck-timeout event-ttl external-hostname goaway-chance http2-max-streams-per-connection \
-             kubelet-preferred-address-types kubelet-timeout kubernetes-service-node-port \
+             kubelet-timeout kubernetes-service-node-port \
              lease-reuse-duration-seconds livez-grace-period max-connection-bytes-per-sec \
              max-mutating-requests-inflight max-requests-inflight min-request-timeout peer-* \
-             requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers \
-             requestheader-username-headers runtime-config-emulation-forward-compatible secure-port \
-             service-cluster-ip-range service-node-port-range shutdown-* storage-* \
+             requestheader-uid-headers runtime-config-emulation-forward-compatible secure-port \
+             service-cluster-ip-range shutdown-* storage-* \
              tracing-config-file watch-cache watch-cache-sizes",
             Harmless,
         ),
@@ -153,6 +155,8 @@ pub(crate) static CONTROLLER_MANAGER: Component = Component {
         // K3s sets it, and its hardening guide has; the controllers here hold no credentials.
         ("use-service-account-credentials", Harmless),
         ("enable-garbage-collector", Only("true", "the garbage collector always runs")),
+        ("allocate-node-cidrs", Stricter("true")),
+        ("configure-cloud-routes", Stricter("false")),
         ("controllers", Switches(disables_a_controller)),
         IN_PROCESS,
     ],

@@ -23,6 +23,27 @@ fn verdict(component: &Component, text: &str) -> &'static str {
 }
 
 #[test]
+fn plus_and_minus_keep_the_default_of_k3s() {
+    let values = |texts: &str| {
+        let args: Vec<_> = texts.split(' ').map(|text| Arg::parse("kube-apiserver-arg", text)).collect();
+        values_with_default(&args, "a", "k3s").join(" ")
+    };
+    assert_eq!(["b=1", "a=1 a=2", "a+=1 --a-=2", "a=1 a-=2"].map(values), ["k3s", "1 2", "2 k3s 1", "2 1"]);
+    for (text, is_accepted) in [
+        ("controllers+=bootstrapsigner", true),
+        ("controllers=bootstrapsigner", false),
+        ("controllers+=-csrapproving", false),
+        ("cluster-signing-duration=87600h", true),
+        ("cluster-signing-duration=24h", false),
+    ] {
+        let (settings, mut warnings) =
+            (settings(&format!("--kube-controller-manager-arg={text}")), Vec::new());
+        assert_eq!(ControllerManagerArgs::read(&settings, &mut warnings).is_ok(), is_accepted, "{text}");
+        assert_eq!(warnings.len(), usize::from(is_accepted));
+    }
+}
+
+#[test]
 fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
     for (component, text, expected) in [
         (&APISERVER, "authorization-mode=RBAC,Node", "silent"),

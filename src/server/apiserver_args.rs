@@ -13,11 +13,13 @@ use skiff_apiserver::storage::EncryptionConfig;
 
 use super::audit::{AuditArgs, AuditLog};
 use crate::cli::{Settings, value};
-use crate::component_args::{APISERVER, ArgError, TlsArgs};
+use crate::component_args::{APISERVER, Arg, ArgError, TlsArgs, values_with_default};
 use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
 
 const FLAG: &str = "kube-apiserver-arg";
+const ISSUER: &str = "service-account-issuer";
+const AUDIENCES: &str = "api-audiences";
 /// How often `encryption-provider-config-automatic-reload` reads the file.
 const RELOAD_PERIOD: Duration = Duration::from_secs(5);
 
@@ -37,6 +39,7 @@ pub(super) struct ApiServerArgs {
     encryption_config: Option<PathBuf>,
     reloads_encryption_config: bool,
     request_timeout: Option<Duration>,
+    prefers_external_ip: bool,
 }
 
 impl ApiServerArgs {
@@ -46,7 +49,10 @@ impl ApiServerArgs {
     /// The first that is refused or has a bad value.
     pub(super) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<ApiServerArgs, ArgError> {
         let (mut args, mut audit) = (ApiServerArgs::default(), AuditArgs::default());
-        for arg in APISERVER.args(settings) {
+        let given = APISERVER.args(settings);
+        args.authentication = issuers_and_audiences(&given, settings.text("cluster-domain"));
+        args.prefers_external_ip = settings.bool("flannel-external-ip");
+        for arg in given {
             let path = || (!arg.value.is_empty()).then(|| PathBuf::from(&arg.value));
             match arg.name.as_str() {
                 "enable-admission-plugins" => args.enable_admission_plugins.push(arg.value),
@@ -66,6 +72,20 @@ impl ApiServerArgs {
                     Ok(Duration::ZERO) => return Err(arg.invalid("must be greater than zero")),
                     timeout => args.request_timeout = Some(timeout.map_err(|why| arg.invalid(why))?),
                 },
+                "kubelet-preferred-address-types" => {
+                    match value::list(&arg.value).iter().find(|kind| kind.ends_with("IP")) {
+                        Some(first) => args.prefers_external_ip = first == "ExternalIP",
+                        None => APISERVER.ignore(&arg, warnings)?,
+                    }
+                }
+                // Read above, and with the network's flags.
+                ISSUER | AUDIENCES | "service-node-port-range" => {}
+                // K3s's default, for a port behind its supervisor's.
+                "bind-address" if arg.value == "127.0.0.1" && settings.text("bind-address") != arg.value => {
+                    warnings.push(format!(
+                        "--{FLAG} bind-address has no effect: the API listens on --bind-address"
+                    ));
+                }
                 "bind-address" if arg.value == settings.text("bind-address") => {}
                 name if AuthenticationConfig::knows(name) => args.authentication.push((arg.name, arg.value)),
                 _ if args.tls.take(&arg)? || audit.take(&arg)? => {}
@@ -83,6 +103,7 @@ impl ApiServerArgs {
     pub(super) fn load(&self) -> Result<skiff_apiserver::Config, String> {
         let mut config = skiff_apiserver::Config::default();
         config.request_timeout = self.request_timeout;
+        config.prefers_external_ip = self.prefers_external_ip;
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
         config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
             .map_err(|error| format!("--{FLAG}: {error}"))?;
@@ -113,6 +134,20 @@ impl ApiServerArgs {
             }
         })
     }
+}
+
+/// Those two flags with K3s's defaults. Other issuers are audiences too, unless audiences are given: the tokens of
+/// earlier releases have no others.
+fn issuers_and_audiences(args: &[Arg], cluster_domain: &str) -> Vec<(String, String)> {
+    let default = format!("https://kubernetes.default.svc.{cluster_domain}");
+    let mut issuers = values_with_default(args, ISSUER, &default);
+    issuers.dedup();
+    let mut audiences = values_with_default(args, AUDIENCES, &format!("{default},k3s"));
+    if args.iter().all(|arg| arg.name != AUDIENCES) {
+        audiences.extend(issuers.iter().filter(|issuer| **issuer != default).cloned());
+    }
+    let issuers = issuers.into_iter().map(|issuer| (ISSUER.to_owned(), issuer));
+    issuers.chain([(AUDIENCES.to_owned(), audiences.join(","))]).collect()
 }
 
 fn parse_encryption_config(
@@ -150,5 +185,36 @@ async fn reload_encryption_config(api: &ApiServer, path: &Path) {
             }
         }
         tokio::time::sleep(RELOAD_PERIOD).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Request;
+    use crate::cli::server::SERVER;
+
+    fn read(flags: &str) -> ApiServerArgs {
+        let flags: Vec<String> =
+            flags.split(' ').map(|flag| flag.replace("ARG", "--kube-apiserver-arg")).collect();
+        let Ok(Request::Run(settings)) = Settings::parse_layers(&SERVER, flags, []) else { panic!() };
+        ApiServerArgs::read(&settings, &mut Vec::new()).unwrap()
+    }
+
+    #[test]
+    fn an_explicit_flag_wins_over_the_default_of_k3s() {
+        for (flags, expected) in [
+            ("ARG=v=1", "OWN OWN,k3s"),
+            ("ARG=service-account-issuer=a", "a OWN,k3s,a"),
+            ("ARG=service-account-issuer-=a ARG=api-audiences+=b", "a OWN OWN,k3s,b"),
+            ("ARG=api-audiences=b", "OWN b"),
+        ] {
+            let values = read(&format!("--cluster-domain=d {flags}")).authentication;
+            let values: Vec<_> = values.into_iter().map(|(_, value)| value).collect();
+            assert_eq!(values.join(" ").replace("https://kubernetes.default.svc.d", "OWN"), expected);
+        }
+        let internal =
+            "--flannel-external-ip ARG=kubelet-preferred-address-types=Hostname,InternalIP,ExternalIP";
+        assert!(read("--flannel-external-ip").prefers_external_ip && !read(internal).prefers_external_ip);
     }
 }

@@ -15,6 +15,7 @@ use skiff_control_plane::pki::CertificateInfo;
 
 use super::addresses;
 use crate::cli::Settings;
+use crate::component_args::{APISERVER, values_with_default};
 
 /// The defaults of a cluster whose primary family is IPv6.
 const IPV6_DEFAULTS: [(&str, &str); 2] =
@@ -134,7 +135,7 @@ impl Network {
         let network = Network {
             cluster_cidrs,
             service_cidrs,
-            ranges: Ranges { network: primary, ports: node_ports(settings.text("service-node-port-range"))? },
+            ranges: Ranges { network: primary, ports: node_ports(settings)? },
             egress_selector_mode: match settings.text("egress-selector-mode") {
                 "disabled" => EgressSelectorMode::Disabled,
                 "pod" => EgressSelectorMode::Pod,
@@ -216,10 +217,16 @@ fn service_cidrs(settings: &Settings) -> Result<Vec<ServiceCidr>, String> {
     Ok(cidrs)
 }
 
-fn node_ports(text: &str) -> Result<RangeInclusive<u16>, String> {
-    let ports = text.split_once('-').and_then(|(first, last)| {
-        let range = first.trim().parse().ok()?..=last.trim().parse().ok()?;
-        (!range.is_empty() && *range.start() > 0).then_some(range)
+/// `FIRST-LAST`, `FIRST+OFFSET` or one port. As in K3s, the API server's own flag wins.
+fn node_ports(settings: &Settings) -> Result<RangeInclusive<u16>, String> {
+    let flag = "service-node-port-range";
+    let text =
+        values_with_default(&APISERVER.args(settings), flag, settings.text(flag)).pop().unwrap_or_default();
+    let (first, second) = text.split_once(['-', '+']).unwrap_or((&text, &text));
+    let [first, second] = [first, second].map(|number| number.trim().parse::<u16>().ok());
+    let ports = first.zip(second).and_then(|(first, second)| {
+        let last = if text.contains('+') { first.checked_add(second)? } else { second };
+        Some(first.max(1)..=last).filter(|range| !range.is_empty())
     });
     ports.ok_or_else(|| {
         format!(

@@ -155,8 +155,14 @@ impl Pod {
 }
 
 impl Node {
-    fn kubelet(&self, name: &str, is_verified: bool) -> Backend {
-        Backend::Kubelet { node: name.to_owned(), ip: self.ip(), port: self.kubelet_port(), is_verified }
+    fn kubelet(&self, name: &str, is_verified: bool, prefers_external_ip: bool) -> Backend {
+        let external = self.address("ExternalIP").filter(|_| prefers_external_ip);
+        Backend::Kubelet {
+            node: name.to_owned(),
+            ip: external.or(self.ip()),
+            port: self.kubelet_port(),
+            is_verified,
+        }
     }
 
     fn kubelet_port(&self) -> u16 {
@@ -165,10 +171,12 @@ impl Node {
     }
 
     fn ip(&self) -> Option<IpAddr> {
-        ["InternalIP", "ExternalIP"].into_iter().find_map(|kind| {
-            let mut of_kind = self.status.addresses.iter().filter(|address| address.r#type == kind);
-            of_kind.find_map(|address| address.address.parse().ok())
-        })
+        self.address("InternalIP").or_else(|| self.address("ExternalIP"))
+    }
+
+    fn address(&self, kind: &str) -> Option<IpAddr> {
+        let mut of_kind = self.status.addresses.iter().filter(|address| address.r#type == kind);
+        of_kind.find_map(|address| address.address.parse().ok())
     }
 }
 
@@ -225,7 +233,7 @@ impl ApiServer {
     }
 
     pub(super) async fn kubelet(&self, node: &str, is_verified: bool) -> Result<Backend> {
-        Ok(self.view::<Node>("nodes", "", node).await?.kubelet(node, is_verified))
+        Ok(self.view::<Node>("nodes", "", node).await?.kubelet(node, is_verified, self.prefers_external_ip))
     }
 
     /// Without a port it is the pod's first, else that of the scheme.
@@ -243,7 +251,7 @@ impl ApiServer {
         let wanted = ProxyName::parse(target)?;
         let node: Node = self.view("nodes", "", wanted.name).await?;
         match wanted.port_number()?.filter(|port| *port != node.kubelet_port()) {
-            None => Ok(node.kubelet(wanted.name, true)),
+            None => Ok(node.kubelet(wanted.name, true, self.prefers_external_ip)),
             Some(port) => wanted.backend(wanted.name, node.ip(), port),
         }
     }
