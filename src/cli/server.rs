@@ -116,7 +116,7 @@ const OWN: &[Flag] = &[
     on(Components, "disable-apiserver", Bool, "false", "Do not run the API server; nodes are directed to other servers."),
     on(Components, "disable-controller-manager", Bool, "false", "Do not run the controller manager on this server."),
     on(Components, "disable-scheduler", Bool, "false", "Do not run the scheduler on this server."),
-    on(Components, "kube-apiserver-arg", Strings, "", "Extra API server flag, as flag=value. Repeatable. Admission, authentication, encryption at rest, TLS and audit log flags and default-*-toleration-seconds are supported. Any other is refused if ignoring it would weaken security, and otherwise logged as a warning."),
+    on(Components, "kube-apiserver-arg", Strings, "", "Extra API server flag, as flag=value. Repeatable. Admission, authentication, encryption at rest, TLS and audit log flags, service-node-port-range, kubelet-preferred-address-types and default-*-toleration-seconds are supported. Any other is refused if ignoring it would weaken security, and otherwise logged as a warning."),
     on(Components, "kube-controller-manager-arg", Strings, "", "Extra controller manager flag, as flag=value. Repeatable. terminated-pod-gc-threshold, node-cidr-mask-size*, kube-api-qps, kube-api-burst, horizontal-pod-autoscaler-*, leader-elect* and the flags of node monitoring and eviction are supported; any other is refused or logged as a warning."),
     on(Components, "kube-controller-arg", Strings, "", "Older name of --kube-controller-manager-arg."),
     on(Components, "kube-scheduler-arg", Strings, "", "Extra scheduler flag, as flag=value. Repeatable. leader-elect* is supported; any other is logged as a warning."),

@@ -83,6 +83,8 @@ pub struct Config {
     pub secondary_service_cidr: Option<Network>,
     /// What the [`NodeDialer`] is used for.
     pub egress_selector_mode: EgressSelectorMode,
+    /// Whether `kubelet-preferred-address-types` has ExternalIP before InternalIP.
+    pub prefers_external_ip: bool,
 }
 
 /// Serves the Kubernetes API.
@@ -106,6 +108,7 @@ pub struct ApiServer {
     pub(crate) documents: OpenApiCache,
     pub(crate) flow_control: FlowControl,
     pub(crate) request_timeout: Duration,
+    pub(crate) prefers_external_ip: bool,
     pub(crate) version: Value,
     pub(crate) address: String,
     pub(crate) reached: Option<SocketAddr>,
@@ -185,6 +188,7 @@ impl ApiServer {
             documents: OpenApiCache::default(),
             flow_control: FlowControl::new(options.seats),
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
+            prefers_external_ip: config.prefers_external_ip,
             version: version(&options.version),
             address: options.address,
             reached: options.reached,
