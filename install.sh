@@ -844,6 +844,11 @@ for tool in iptables ip6tables; do remove_iptables_rules $tool; done
 # Only where it is in use: asking would load its tables.
 ! grep -qs . /proc/net/ip_tables_names || remove_iptables_rules iptables-legacy
 ! grep -qs . /proc/net/ip6_tables_names || remove_iptables_rules ip6tables-legacy
+[ ! -f $STATE/firewalld-sources ] || while read -r source; do
+    firewall-cmd --quiet --zone=trusted --remove-source="$source"
+done <$STATE/firewalld-sources
+# A real Flannel writes this file too.
+[ ! -d $STATE/cni/networks ] || { rm -f /run/flannel/subnet.env && rmdir /run/flannel 2>/dev/null; }
 remove_nft_tables
 for family in ip ip6; do remove_nft_rules $family; done
 rm -rf $STATE
@@ -867,6 +872,7 @@ SCRIPT
 SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json
     crashes.json'
 AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
+    service-ports-ip.json service-ports-ip.new service-ports-ip6.json service-ports-ip6.new
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
     client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key autonomy'
 

@@ -6,7 +6,8 @@ use skiff_agent::autonomy::SERVER_TIMEOUT;
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
 use skiff_agent::{NodeSettings, follow_servers, learn_settings};
-use skiff_control_plane::node_address;
+use skiff_control_plane::fallback_address;
+use skiff_control_plane::node_address::{self, AddressMonitor};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -31,7 +32,7 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     })?;
     // Usually it does not exist.
     let _ = std::fs::remove_file(dir.join(EMBEDDED_MARK));
-    let node = node(&config)?;
+    let (mut node, mut is_fallback) = detect_node(&config)?;
     tracing::info!(
         node = node.name,
         server = %config.server,
@@ -44,11 +45,35 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     let balancer = connection::balancer(config.balancer_port, options).await;
     let balancer = balancer.map_err(|problem| format!("--lb-server-port: {problem}"))?;
     balancer.set_affinity(Affinity::Spread(node.name.clone()));
+    let mut monitor = AddressMonitor::new(Some(config.url.clone()), config.flannel_iface.clone());
+    loop {
+        match run_node(&config, node, is_fallback, &balancer, &mut monitor, &mut signals).await? {
+            Ended::Signal => return Ok(()),
+            Ended::AddressChanged => (node, is_fallback) = detect_node(&config)?,
+        }
+    }
+}
+
+/// Why a run of the node ended.
+enum Ended {
+    Signal,
+    AddressChanged,
+}
+
+/// Joins, and runs the node at one address.
+async fn run_node(
+    config: &Config,
+    node: Node,
+    is_fallback: bool,
+    balancer: &Balancer,
+    monitor: &mut AddressMonitor,
+    signals: &mut process::Signals,
+) -> Result<Ended, String> {
     let (identity, is_resumed) = tokio::select! {
-        identity = join(&config, node.clone(), &balancer) => identity?,
+        identity = join(config, node.clone(), balancer) => identity?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped before the node had joined");
-            return Ok(());
+            return Ok(Ended::Signal);
         }
     };
     let mut background = JoinSet::new();
@@ -69,35 +94,42 @@ pub(super) async fn run(config: Config) -> Result<(), String> {
     });
     process::notify("READY=1");
     let node = tokio::select! {
-        node = with_cluster_families(&config, node, settings.clone()) => node,
+        node = with_cluster_families(config, node, settings.clone()) => node,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped before the cluster's settings were known");
-            return Ok(());
+            return Ok(Ended::Signal);
         }
     };
     let runtime = ManagedRuntime::default();
     let joined =
-        Joined::new(config.options.clone(), node.clone(), identity.clone(), &balancer, runtime.clone());
-    let tunnels = connection::tunnels(&identity, &balancer, node.addresses.clone(), joined.policy());
+        Joined::new(config.options.clone(), node.clone(), identity.clone(), balancer, runtime.clone());
+    let tunnels = connection::tunnels(&identity, balancer, node.addresses.clone(), joined.policy());
     tracing::info!(node = node.name, balancer = %balancer.local_addr(), "the node has joined");
     background.spawn(configure_tunnels(joined.policy(), settings.clone()));
     background.spawn(async move { match joined.run(settings).await {} });
-    let name = signals.next().await;
-    tracing::info!(signal = name, "received signal; shutting down");
-    process::notify("STOPPING=1");
+    let ended = tokio::select! {
+        name = signals.next() => {
+            tracing::info!(signal = name, "received signal; shutting down");
+            process::notify("STOPPING=1");
+            Ended::Signal
+        }
+        () = monitor.changed(&node.addresses, is_fallback), if config.node_ips.is_empty() => Ended::AddressChanged,
+    };
     let ending = async {
         background.shutdown().await;
         tokio::join!(tunnels.stop(), runtime.stop());
     };
     tokio::select! {
-        () = ending => {}
-        name = signals.next() => tracing::warn!(signal = name, "received a second signal; stopping immediately"),
+        () = ending => Ok(ended),
+        name = signals.next() => {
+            tracing::warn!(signal = name, "received a second signal; stopping immediately");
+            Ok(Ended::Signal)
+        }
     }
-    Ok(())
 }
 
-/// This node's name and addresses.
-fn node(config: &Config) -> Result<Node, String> {
+/// This node's name and addresses, and whether the address is a fallback for lack of a route.
+fn detect_node(config: &Config) -> Result<(Node, bool), String> {
     let node_dir = &config.options.node_dir;
     let name = match config.with_node_id {
         true => {
@@ -106,7 +138,19 @@ fn node(config: &Config) -> Result<Node, String> {
         }
         false => config.node.clone(),
     };
-    let addresses = match (&config.node_ips[..], &config.flannel_iface) {
+    let (addresses, is_fallback) = match addresses(config) {
+        Err(cause) if config.options.is_autonomous() => {
+            let address = fallback_address::choose();
+            tracing::warn!("{cause}; the node uses {address} until the network is up");
+            (vec![address], true)
+        }
+        addresses => (addresses?, false),
+    };
+    Ok((Node { name, addresses, password_file: node_dir.join(PASSWORD_FILE) }, is_fallback))
+}
+
+fn addresses(config: &Config) -> Result<Vec<std::net::IpAddr>, String> {
+    Ok(match (&config.node_ips[..], &config.flannel_iface) {
         ([], None) => vec![node_address::own_address(Some(&config.url))?],
         ([], Some(interface)) => {
             let mut addresses =
@@ -117,8 +161,7 @@ fn node(config: &Config) -> Result<Node, String> {
             addresses
         }
         (given, _) => given.to_vec(),
-    };
-    Ok(Node { name, addresses, password_file: node_dir.join(PASSWORD_FILE) })
+    })
 }
 
 /// Gives a node whose address was detected one for each of the cluster's IP families. Its certificates stay those of

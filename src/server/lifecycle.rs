@@ -33,6 +33,8 @@ pub(super) enum Ended {
     Replaced(ServerUrl),
     /// The host has no default route, and the fallback address will not do.
     Offline(RequiredAddress),
+    /// The host has another address in place of the detected one.
+    AddressChanged,
     /// Its etcd member was removed.
     Removed {
         was_serving: bool,
@@ -67,11 +69,16 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         // Fail before creating or joining a cluster, which would otherwise have a dead member.
         config.apiserver.load()?;
     }
+    let monitor = node_address::AddressMonitor::new(config.server.clone(), config.flannel_iface.clone());
+    let mut monitor = config.node_ips.is_empty().then_some(monitor);
     loop {
-        let ended = run_once(&config).await;
+        let ended = run_once(&config, monitor.as_mut()).await;
         if matches!(
             ended,
-            Err(Ended::Replaced(_) | Ended::Offline(_) | Ended::Removed { was_serving: false })
+            Err(Ended::Replaced(_)
+                | Ended::Offline(_)
+                | Ended::AddressChanged
+                | Ended::Removed { was_serving: false })
         ) {
             let (mut signals, dir) = (signals()?, config.layout.etcd());
             tokio::select! {
@@ -93,6 +100,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
                 };
                 config.node_ips = node_address::for_cluster(address, &config.network.cluster_cidrs);
             }
+            Err(Ended::AddressChanged) => config.node_ips.clear(),
             // The next run rejoins.
             Err(Ended::Removed { was_serving: false }) if rejoin::is_removed(&config.layout) => {}
             Err(Ended::Removed { .. }) => return stay_out().await,
@@ -102,7 +110,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
     }
 }
 
-async fn run_once(config: &Config) -> Result<(), Ended> {
+async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMonitor>) -> Result<(), Ended> {
     let mut signals = signals()?;
     let _lock = process::lock_dir("server directory", config.layout.server())?;
     reset::before_start(&config.layout)?;
@@ -175,8 +183,15 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
                 else => std::future::pending().await,
             }
         };
+        let address_changed = async {
+            match monitor {
+                Some(monitor) => monitor.changed(&identity.addresses, identity.is_fallback).await,
+                None => std::future::pending().await,
+            }
+        };
         tokio::select! {
             ended = work => ended,
+            () = address_changed => Err(Ended::AddressChanged),
             ended = data.ended() => ended.map_err(Ended::Failed),
             name = signals.next() => {
                 tracing::info!(signal = name, "received signal; shutting down");
@@ -208,7 +223,7 @@ async fn run_once(config: &Config) -> Result<(), Ended> {
         name = signals.next() => {
             tracing::warn!(signal = name, "received a second signal; stopping immediately");
             // The user wants it to stop, not to rejoin.
-            if matches!(ended, Err(Ended::Replaced(_) | Ended::Offline(_) | Ended::Removed { .. })) {
+            if !matches!(ended, Err(Ended::Failed(_))) {
                 return Ok(());
             }
         }

@@ -8,6 +8,7 @@ mod coredns;
 mod dns;
 mod dual_stack;
 mod egress;
+mod hosts;
 mod outage;
 mod overlay;
 mod policy;
