@@ -30,7 +30,7 @@ TESTBED = $(WITH_ROCKSDB) scripts/quick.sh testbed $(CARGO_FLAGS) && $(CARGO_TAR
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
-.PHONY: ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
+.PHONY: vm-test ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -76,6 +76,10 @@ ansible-test: deps-test quick runtime ## Lints the Ansible collection, and runs 
 	scripts/ansible.sh lint
 	tests/ansible/playbooks.py $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 
+vm-test: runtime ## Tests on emulated machines; STEPS picks some, BINARY or ARCHIVE and ARM64 name ready files.
+	python3 -B tests/vm/run.py $(STEPS) $(if $(ARCHIVE)$(BINARY),--amd64 "$(or $(ARCHIVE),$(BINARY))") \
+		$(if $(ARM64),--arm64 "$(ARM64)") $(ARGS)
+
 test: test-build ## Runs the tests; soaks and matrices in short form.
 	@$(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
 
@@ -105,7 +109,7 @@ simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 	CARGO_PROFILE_RELEASE_LTO=off SKIFF_SIM_MINUTES=$(or $(MINUTES),10) cargo test $(CARGO_FLAGS) --release -p skiff-raft --test simulation -- \
 		--ignored --nocapture soak
 
-fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its seconds.
+fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its CPU-seconds.
 	scripts/fuzz.sh $(ARGS)
 
 bench-node: build runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`), a release
-# (`deps.sh release ARCH`) or the tests (`deps.sh test`) need is installed.
+# (`deps.sh release ARCH`), a guest (`deps.sh vm ARCH`) or the tests (`deps.sh test`) need is installed.
 # Installs Debian packages where it may
 # (root, or sudo without a password); otherwise prints the command and stops.
 . "$(dirname "$0")/common.sh"
@@ -34,8 +34,20 @@ need make command -v make
 need libclang-dev have_libclang
 need libclang-dev have_clang_headers
 if [ "${1:-build}" = release ]; then
+    for program in skopeo zstd; do need $program command -v $program; done
+elif [ "${1:-build}" = vm ]; then
+    case "${2:-}" in
+    arm64) need qemu-system-arm command -v qemu-system-aarch64 ;;
+    *) need qemu-system-x86 command -v qemu-system-x86_64 ;;
+    esac
+    for pair in mmdebstrap curl openssh-client:ssh busybox-static:busybox iproute2:ip e2fsprogs:mkfs.ext4 kmod:depmod \
+        systemd:systemctl; do
+        need "${pair%:*}" have_admin_program "${pair#*:}"
+    done
+fi
+if [[ ${1:-build} =~ ^(release|vm)$ ]]; then
     set_architecture "${2:-}"
-    for program in patchelf python3 skopeo zstd; do need $program command -v $program; done
+    for program in patchelf python3; do need $program command -v $program; done
     if [ "$2" != "$(host_architecture)" ]; then
         need "g++-${TRIPLET//_/-}" command -v "$TRIPLET-g++"
         need qemu-user command -v "$QEMU"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from hosts import Host, eventually
+from kube import IMAGE
 from lab import USER
-from release import IMAGE
 
 # What logging in and the test's own kubectl change, and the firewalls' files: `state` asks their programs.
 VOLATILE = r"^/(var/log/journal|var/lib/systemd|var/lib/sudo|var/tmp|etc/ufw|etc/firewalld|home/\w+/\.ansible|root/\.(ansible|kube))"

@@ -16,12 +16,12 @@ import tempfile
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("systemd", "packaging")]
+sys.path.append(str(Path(__file__).resolve().parents[1] / "systemd"))
 from embedded import Embedded
 from external import External
 from hosts import Lab, isolate, run
+from kube import busybox_image
 from lab import ROOT, Control
-from release import busybox_image
 
 SCENARIOS: dict[str, type[Embedded | External]] = {"embedded": Embedded, "external": External}
 

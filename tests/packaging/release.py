@@ -6,53 +6,23 @@
 `make release-test` runs the first, `make upgrade-test` the second.
 """
 
-import io
-import json
 import os
 import shutil
-import ssl
 import sys
-import tarfile
 import tempfile
-import threading
-import urllib.request
-from hashlib import sha256
-from http.client import HTTPException
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/systemd"))
 from hosts import Host, Lab, eventually, isolate, run
+from kube import CONFIG_MAPS, IMAGE, Api, Writer, busybox_image
 
-IMAGE = "images.test/busybox:1"
 # Thresholds that the state of the machine's own memory does not reach.
 CONFIG = """\
 disable: [traefik]
 kubelet-arg: ["eviction-hard=memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi"]
 """
-CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 LEFTOVERS = "find /etc /usr /var/lib /run -xdev -name '*skiff*' ! -path '/run/systemd/*' ! -path '/var/lib/systemd/*'"
-
-
-def tar(files: dict[str, bytes]) -> bytes:
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as writer:
-        for name, content in files.items():
-            entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o755
-            writer.addfile(entry, io.BytesIO(content))
-    return archive.getvalue()
-
-
-def busybox_image() -> bytes:
-    """The machine's static busybox, in Docker's form."""
-    layer = tar({"busybox": Path(shutil.which("busybox")).read_bytes(), "www/index.html": b"hello"})
-    rootfs = {"type": "layers", "diff_ids": [f"sha256:{sha256(layer).hexdigest()}"]}
-    architecture = {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
-    config = {"architecture": architecture, "os": "linux", "rootfs": rootfs}
-    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
-    documents = {"config.json": config, "manifest.json": manifest}
-    return tar({"layer.tar": layer, **{name: json.dumps(value).encode() for name, value in documents.items()}})
 
 
 def prepare(host: Host, skiff: Path, *files: Path) -> None:
@@ -67,30 +37,15 @@ def prepare(host: Host, skiff: Path, *files: Path) -> None:
     host.sh("rm -f /usr/sbin/nft /usr/sbin/iptables* /usr/sbin/ip6tables* /usr/bin/setpriv /usr/bin/ip /usr/sbin/ip")
 
 
-class Api:
-    """The administrator's client of a server."""
-
-    def __init__(self, host: Host) -> None:
-        tls = host.path("/var/lib/skiff/server/tls")
-        self.url = f"https://{host.address}:6443"
-        context = ssl.create_default_context(cafile=tls / "server-ca.crt")
-        context.load_cert_chain(tls / "client-admin.crt", tls / "client-admin.key")
-        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
-        self.opener = urllib.request.build_opener(*handlers)
-
-    def send(self, path: str, body: dict | None = None) -> dict:
-        """A GET, or with a body a POST."""
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"})
-        with self.opener.open(request, timeout=30) as answer:
-            return json.load(answer)
+def api_of(host: Host) -> Api:
+    return Api(host.address, host.path("/var/lib/skiff/server/tls"))
 
 
 class Pod:
     """A web server on a host, with a host port."""
 
     def __init__(self, host: Host, name: str, port: int) -> None:
-        self.host, self.name, self.port, self.api = host, name, port, Api(host)
+        self.host, self.name, self.port, self.api = host, name, port, api_of(host)
         container = {
             "name": "web",
             "image": IMAGE,
@@ -190,35 +145,6 @@ def install(lab: Lab, skiff: Path, release: Path) -> None:
         print(f"{scenario.__name__}: passed", flush=True)
 
 
-class Writer(threading.Thread):
-    """Creates ConfigMaps through one server, and notes those that were acknowledged."""
-
-    def __init__(self, host: Host) -> None:
-        super().__init__(daemon=True)
-        self.host, self.api, self.done = host, Api(host), threading.Event()
-        self.acknowledged: dict[str, tuple] = {}
-        self.start()
-
-    @staticmethod
-    def identity(item: dict) -> tuple:
-        return item["metadata"]["uid"], item["metadata"]["resourceVersion"], item["data"]
-
-    def run(self) -> None:
-        number = 0
-        while not self.done.wait(0.02):
-            number += 1
-            name = f"{self.host.name}-{number}"
-            item = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"name": name}}
-            try:
-                self.acknowledged[name] = Writer.identity(self.api.send(CONFIG_MAPS, item))
-            except (OSError, HTTPException, ValueError):
-                self.done.wait(0.2)
-
-    def advance(self) -> None:
-        goal = len(self.acknowledged) + 20
-        eventually(f"{self.host.name} takes writes", lambda: len(self.acknowledged) >= goal)
-
-
 def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
     hosts = lab.boot("n1", "n2", "n3")
     join = ""
@@ -234,7 +160,7 @@ def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
         host.sh(f"{source} {join} /srv/install.sh server")
         token = hosts[0].sh("cat /var/lib/skiff/server/token")
         join = f"SKIFF_URL=https://{hosts[0].address}:6443 SKIFF_TOKEN={token}"
-    writers = [Writer(host) for host in hosts]
+    writers = [Writer(host.name, api_of(host)) for host in hosts]
 
     def roll(script: str) -> None:
         for host in [*hosts, None]:
@@ -259,7 +185,7 @@ def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
         items = writer.api.send(CONFIG_MAPS)["items"]
         stored = {item["metadata"]["name"]: Writer.identity(item) for item in items}
         lost = [name for name, identity in acknowledged.items() if stored.get(name) != identity]
-        assert not lost, f"{writer.host.name} has lost or changed {lost}"
+        assert not lost, f"{writer.name} has lost or changed {lost}"
     for pod in pods:
         pod.assert_untouched()
     print(f"each server has all {len(acknowledged)} acknowledged writes, and no pod was restarted")

@@ -31,6 +31,7 @@ HERE = Path(__file__).resolve().parent
 GATEWAY = "10.78.0.254"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 TIMEOUT_SECONDS = int(os.environ.get("SKIFF_TEST_TIMEOUT", "240"))
+POLL_SECONDS = float(os.environ.get("SKIFF_TEST_POLL", "0.25"))
 CGROUPS = Path("/sys/fs/cgroup")
 # What would act on the machine's kernel, or change a host while a test compares it.
 MASKED = (
@@ -73,7 +74,7 @@ def eventually(what: str, probe: Callable[[], T | None]) -> T:
             last = str(error)
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out waiting until {what}: {last}")
-        time.sleep(0.25)
+        time.sleep(POLL_SECONDS)
 
 
 def isolate() -> None:

@@ -1,0 +1,70 @@
+"""Steps that take the machine down: in order, and by cutting its power."""
+
+import json
+import random
+import re
+import time
+
+from hosts import eventually
+from kube import CONFIG_MAPS, Writer, busybox_image
+from workloads import IMAGES, Cluster, Web
+
+# What systemd prints when a unit or a process holds up a shutdown.
+DELAYS = r"Waiting for process: .*(?:containerd|skiff|busybox|pause).*|.*(?:skiff|containerd).*timed out\. Killing.*"
+
+
+def reboot(cluster: Cluster) -> None:
+    server = cluster.server
+    # The hook runs only if the kubelet stops the pod, and not systemd.
+    hook = {"preStop": {"exec": {"command": ["/busybox", "sh", "-c", "sleep 3; echo stopped >/data/hook"]}}}
+    with Web(cluster, "graceful", volume=cluster.claim("graceful"), lifecycle=hook) as web:
+        old, boot = web.pod()["metadata"]["name"], server.boot_id()
+        server.sh("systemd-run --on-active=2 --timer-property=AccuracySec=1 systemctl reboot")
+        eventually("the machine has rebooted", lambda: server.boot_id() != boot)
+        log = (server.dir / "console.log").read_text(errors="replace") + server.sh("journalctl -b -1 -o cat _PID=1")
+        assert not re.findall(DELAYS, log), re.findall(DELAYS, log)
+        assert web.wait().sh("cat /data/hook") == "stopped"
+        status = json.loads(cluster.kubectl("get", "pod", old, "-o", "jsonpath={.status}"))
+        assert status.get("reason") == "Terminated", status
+        web.reaches("web")
+
+
+def power_cuts(cluster: Cluster) -> None:
+    """Cuts by turns while a pod of a new image starts, while Skiff recovers from that, and once such a pod serves."""
+    server, choices = cluster.server, random.Random(cluster.bench.seed)
+    keeper = Web(cluster, "keeper", volume=cluster.claim("keeper")).wait()
+    writer = Writer(server.name, cluster.api, pause=0.3)
+    synced, pending, lossy_cuts = [], [], 0
+    for cut in range(1, cluster.bench.cuts + 1):
+        if cut % 3 == 2:
+            eventually("Skiff has started", lambda: server.sh("pidof skiff"))
+        else:
+            writer.advance()
+            keeper.sh(f"echo {cut} >>/data/synced; sync /data/synced /data")
+            synced.append(str(cut))
+            image = f"images.test/cut:{cut}"
+            server.write(f"{IMAGES}/cut-{cut}.tar", busybox_image(server.busybox, server.arch, image))
+            pending.append(Web(cluster, f"cut-{cut}", image=image))
+        if cut % 3 == 0:
+            pending[-1].wait()
+        else:
+            time.sleep(choices.uniform(0, 15))
+        server.sh(f"echo unsynced >/srv/unsynced-{cut}")
+        server.cut_power()
+        server.power_on()
+        lossy_cuts += server.sh(f"cat /srv/unsynced-{cut} || true") != "unsynced"
+        if cut % 3 == 1 and cut < cluster.bench.cuts:
+            continue
+        while pending:
+            pending.pop().wait().delete()
+        keeper.wait().reaches("web")
+        assert keeper.sh("cat /data/synced").split() == synced
+        acknowledged = dict(writer.acknowledged)
+        stored = {item["metadata"]["name"]: Writer.identity(item) for item in cluster.api.send(CONFIG_MAPS)["items"]}
+        lost = [name for name, identity in acknowledged.items() if stored.get(name) != identity]
+        assert not lost, f"cut {cut} has lost or changed {lost}"
+        print(f"  after cut {cut} all pods serve, with all {len(acknowledged)} acknowledged writes", flush=True)
+    writer.done.set()
+    keeper.delete()
+    print(f"  {lossy_cuts} cuts have lost a file that was not synced")
+    assert lossy_cuts, "the cuts do not lose the page cache"
