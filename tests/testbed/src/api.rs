@@ -77,6 +77,20 @@ impl Api {
         if let Some(body) = body {
             request = request.header("content-type", kind).body(body.to_string());
         }
+        self.execute(path, request)
+    }
+
+    /// One request with a JSON body, which for PATCH is a merge patch; gives the status and body of any response.
+    pub fn request(&self, method: &str, path: &str, body: &Value) -> Result<(u16, String), String> {
+        let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let request = self.client.request(method.parse().expect("a method"), format!("{}{path}", self.url));
+        self.execute(
+            path,
+            request.timeout(REQUEST_TIMEOUT).header("content-type", kind).body(body.to_string()),
+        )
+    }
+
+    fn execute(&self, path: &str, request: reqwest::RequestBuilder) -> Result<(u16, String), String> {
         let answer = self.runtime.spawn(async move {
             let response = request.send().await?;
             Ok((response.status().as_u16(), response.text().await?))

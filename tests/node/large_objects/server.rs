@@ -1,0 +1,158 @@
+//! A server with its node in 512 MiB, and what a tenant's objects cost it.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_test_support::Scratch;
+use skiff_test_support::scratch::write_script;
+use skiff_testbed::measure::{cpu_seconds, try_memory};
+use skiff_testbed::{Cluster, Namespace, Options, eventually, expect_eq, items, pod_spec, require, text};
+
+use super::fields::collection;
+
+/// The server has finished its work once it takes less than this CPU time in this period.
+const QUIET: (f64, Duration) = (0.06, Duration::from_millis(500));
+/// Work that goes on for more periods is not waited for; its cost so far counts.
+const MAX_PERIODS: usize = 60;
+
+/// CPU seconds of Skiff and of the tools that it ran, and the rise of its anonymous memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cost {
+    pub(super) seconds: f64,
+    pub(super) mib: f64,
+}
+
+pub(super) struct Server {
+    pub(super) cluster: Cluster,
+    _launcher: Scratch,
+}
+
+impl Server {
+    pub(super) fn start() -> Server {
+        let launcher = Scratch::new("confined");
+        let script = launcher.path().join("confine.sh");
+        write_script(&script, include_str!("confine.sh"));
+        std::os::unix::fs::symlink(crate::SKIFF, launcher.path().join("skiff")).unwrap();
+        let cluster = Cluster::start(&script, Options::default());
+        for needed in
+            ["/api/v1/namespaces/default/serviceaccounts/default", "/apis/helm.cattle.io/v1/helmcharts"]
+        {
+            eventually("the server takes all kinds", || cluster.api.get(needed));
+        }
+        Server { cluster, _launcher: launcher }
+    }
+
+    /// Sends a request, again after a 429; an error is a refusal.
+    fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
+        let (status, response) = eventually("the server responds", || {
+            self.cluster.server().pid();
+            let (status, response) = self.cluster.api.request(method, path, body)?;
+            require(status != 429, &response).map(|()| (status, response))
+        });
+        require(status < 300, format_args!("{status} {response:.400}"))
+    }
+
+    pub(super) fn dry_run(&self, object: &Value) -> Result<(), String> {
+        // The server closes the connection on a larger body, and its response may be lost.
+        require(object.to_string().len() <= skiff_apimachinery::limits::BYTES, "too large for a request")?;
+        self.send("POST", &format!("{}?dryRun=All", collection("default", object)), object)
+    }
+
+    /// Creates the objects in a new namespace, checks the neighbours, runs `meanwhile`, and deletes them.
+    pub(super) fn run(&self, scene: &Value, meanwhile: impl FnOnce(&Namespace)) -> Result<Cost, String> {
+        let tenant = self.cluster.namespace("tenant");
+        let name = tenant.name.clone();
+        let cost = self.measure(|| {
+            items(scene)
+                .iter()
+                .try_for_each(|object| self.send("POST", &collection(&name, object), object))?;
+            self.assert_serves_a_neighbour();
+            Ok(())
+        });
+        if cost.is_ok() {
+            meanwhile(&tenant);
+        }
+        for object in items(scene).iter().rev() {
+            self.delete(&format!("{}/{}", collection(&name, object), text(&object["metadata"]["name"])));
+        }
+        drop(tenant);
+        let node = self.cluster.server();
+        eventually("the node has removed the pods", || {
+            node.pid();
+            expect_eq(node.host.list("/var/lib/kubelet/pods").len(), 0)
+        });
+        assert!(!node.log().contains("panicked"), "a task has panicked");
+        cost
+    }
+
+    /// By force: an object of the largest size has no room for the status with which it would end.
+    fn delete(&self, path: &str) {
+        eventually("the object is deleted", || {
+            let patched = self.send("PATCH", path, &json!({"metadata": {"finalizers": null}}));
+            let deleted = self.send("DELETE", path, &json!({"gracePeriodSeconds": 0}));
+            self.cluster.api.absent(path).map_err(|_| format!("{path}: {patched:?}, {deleted:?}"))
+        });
+    }
+
+    pub(super) fn assert_survives_a_restart(&self) {
+        let node = self.cluster.server();
+        node.end("TERM");
+        node.start();
+        self.cluster.wait_schedulable(node);
+        self.assert_serves_a_neighbour();
+        self.wait_until_quiet();
+    }
+
+    /// A new pod of another namespace is scheduled, resolves its new Service, and answers through it.
+    fn assert_serves_a_neighbour(&self) {
+        let (namespace, node) = (self.cluster.namespace("neighbour"), self.cluster.server());
+        let service =
+            namespace.create_object("Service", "web", "spec: {selector: {app: web}, ports: [{port: 80}]}");
+        let resolve = format!("nslookup -type=a web.{}.svc.cluster.local", namespace.name);
+        let spec =
+            pod_spec(&format!("containers: [{{serve: 'until {resolve}; do sleep 1; done; httpd -h /www'}}]"));
+        namespace.create_object(
+            "Pod",
+            "web",
+            &json!({"metadata": {"labels": {"app": "web"}}, "spec": spec}).to_string(),
+        );
+        eventually("the neighbour's Service answers", || {
+            node.pid();
+            let page =
+                node.host.try_script(&format!("curl -sSf -m 2 {}", text(&service["spec"]["clusterIP"])))?;
+            expect_eq(page.trim(), "hello")
+        });
+        namespace.api.delete(&namespace.path("pods/web"));
+    }
+
+    fn cpu_seconds(&self) -> f64 {
+        cpu_seconds(&self.cluster.server().host, self.cluster.server().pid())
+    }
+
+    fn wait_until_quiet(&self) {
+        for _ in 0..MAX_PERIODS {
+            let before = self.cpu_seconds();
+            std::thread::sleep(QUIET.1);
+            if self.cpu_seconds() - before < QUIET.0 {
+                return;
+            }
+        }
+    }
+
+    fn measure(&self, work: impl FnOnce() -> Result<(), String> + Send) -> Result<Cost, String> {
+        let (host, pid) = (&self.cluster.server().host, self.cluster.server().pid());
+        let memory = || try_memory(host, pid).map_or(0.0, |memory| memory.anonymous_mib);
+        self.wait_until_quiet();
+        let (seconds, mib) = (self.cpu_seconds(), memory());
+        let mut peak = mib;
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(|| work().map(|()| self.wait_until_quiet()));
+            while !worker.is_finished() {
+                peak = peak.max(memory());
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })?;
+        Ok(Cost { seconds: self.cpu_seconds() - seconds, mib: peak - mib })
+    }
+}
