@@ -67,7 +67,8 @@ impl Proxier {
         }
         Proxier {
             rulesets,
-            limit: quota::node_limit,
+            // A rule takes nft twice the memory of a map's element.
+            limit: if dialect == Dialect::Maps { quota::node_limit } else { || quota::node_limit() / 2 },
             quota: Quota::default(),
             cache: Cache::new(config.clone()),
             health: Health::new(config, metrics.clone()),
