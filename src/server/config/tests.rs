@@ -265,3 +265,10 @@ fn a_mode_or_a_group_alone_selects_the_default_copy_of_the_kubeconfig() {
     );
     assert_eq!(copy("write-kubeconfig: /a"), Some(("/a 600".to_owned(), None, false)));
 }
+
+#[test]
+fn the_node_port_range_has_upstreams_forms_and_the_api_servers_flag_wins() {
+    let ports = |flag| config(&["--service-node-port-range=100+9", flag]).unwrap().network.ranges.ports;
+    assert_eq!(ports("--node-name=a"), 100..=109);
+    assert_eq!(ports("--kube-apiserver-arg=service-node-port-range=0-65535"), 1..=65535);
+}

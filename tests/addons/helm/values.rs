@@ -110,6 +110,12 @@ fn helm_waits_for_an_earlier_pod_of_its_release_and_leaves_an_unmanaged_one_inst
     let labels = json!({"helmcharts.helm.cattle.io/chart": "app", "helm.skiff.io/target-namespace": ns.name});
     other.create_pod("labelled", "containers: [{name: main}]");
     other.patch("pods/labelled", &json!({"metadata": {"labels": labels}}).to_string());
+    // As an older K3s leaves it: of the type Opaque.
+    let owner = json!({
+        "objectset.rio.cattle.io/owner-gvk": "helm.cattle.io/v1, Kind=HelmChart",
+        "objectset.rio.cattle.io/owner-name": "app",
+    });
+    ns.create_object("Secret", "chart-values-app", &json!({"metadata": {"annotations": owner}}).to_string());
     let chart = Chart::new(&ns, "app", &charts::spec(""));
     chart.wait("waits", |chart| text(&condition(chart, "Ready")["message"]).contains("earlier to end"));
     ns.api.absent(&chart.job_path()).unwrap();
