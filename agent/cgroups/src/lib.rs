@@ -154,6 +154,20 @@ impl Cgroups {
         usage::read(&self.layout, &self.path(&self.qos_name(qos).pod(uid)))
     }
 
+    /// The bytes of swap that the cgroup at a [`Cgroups::pod_parent`] uses, and its children by name; `None` on v1.
+    pub fn swap_usage(&self, pod_parent: &str) -> Option<(u64, Vec<(String, u64)>)> {
+        let dir = self.layout.memory_dir(pod_parent.trim_start_matches('/').as_ref());
+        let used = |dir: &PathBuf| files::number(&dir.join("memory.swap.current")).ok();
+        let named = |child: &PathBuf| Some((child.file_name()?.to_str()?.to_owned(), used(child)?));
+        Some((used(&dir)?, files::children(&dir).ok()?.iter().filter_map(named).collect()))
+    }
+
+    /// Whether the kernel has CFS bandwidth control. It is known after [`Cgroups::set_up`].
+    pub fn has_cpu_quota(&self) -> bool {
+        let file = if self.is_v2() { "cpu.max" } else { "cpu.cfs_quota_us" };
+        self.layout.cpu_dir(&self.path(&self.kubepods)).join(file).exists()
+    }
+
     /// Whether a container's swap can be limited.
     pub fn has_swap_accounting(&self) -> bool {
         let root = self.layout.memory_dir("".as_ref());

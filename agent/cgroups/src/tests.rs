@@ -167,6 +167,10 @@ fn v2_limits_are_written_read_and_lifted() {
     assert!(!cgroups.has_swap_accounting());
     tree.put("kubepods/memory.swap.max", "max");
     assert!(cgroups.has_swap_accounting());
+    assert_eq!(cgroups.swap_usage("/kubepods/pod1"), None);
+    tree.put("kubepods/pod1/memory.swap.current", "9");
+    tree.put("kubepods/pod1/c/memory.swap.current", "7");
+    assert_eq!(cgroups.swap_usage("/kubepods/pod1"), Some((9, vec![("c".to_owned(), 7)])));
 }
 
 #[test]

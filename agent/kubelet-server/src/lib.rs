@@ -26,6 +26,7 @@ use skiff_cri::Cri;
 use skiff_kube::Client;
 use skiff_kube::core::Pod;
 
+pub use healthz::serve_healthz;
 pub use listener::{Transport, serve, serve_with, serve_with_local_path};
 pub use logs::tail;
 

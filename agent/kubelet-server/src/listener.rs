@@ -42,7 +42,7 @@ const MAX_BUFFER: usize = 256 << 10;
 /// After this long a silent peer is probed, so that the streams of one that has vanished end.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The pause after a failed accept, such as for lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The TLS settings and timeouts of the port.
 #[derive(Debug, Clone)]

@@ -1,5 +1,6 @@
 //! What the parts of a running kubelet share.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -10,7 +11,7 @@ use skiff_kube::core::{ConfigMap, Node, ObjectReference, Secret, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::eviction::Pressure;
 use crate::images::Images;
@@ -41,6 +42,12 @@ pub(crate) struct Context {
     /// Notified when its status may have to change.
     pub(crate) node_changed: Arc<Notify>,
     pub(crate) pressure: watch::Sender<Pressure>,
+    /// Whether a graceful node shutdown has begun.
+    pub(crate) shutting_down: watch::Sender<bool>,
+    /// The ids of the containers that an earlier shutdown has stopped.
+    pub(crate) interrupted: Arc<HashSet<String>>,
+    /// Held while a container with a large environment is configured and created.
+    pub(crate) large_environment: Arc<Semaphore>,
 
     pub(crate) pods: Arc<Pods>,
     pub(crate) network_hook: Option<Arc<dyn NetworkHook>>,

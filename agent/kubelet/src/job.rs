@@ -1,14 +1,20 @@
 //! Work that runs beside a pod's worker.
 
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use skiff_kube::Task;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Something slow, such as a pull or a stop, that wakes its worker when it ends. Dropping it cancels it.
 pub(crate) struct Job<T> {
-    result: Arc<Mutex<Option<T>>>,
+    result: Arc<Mutex<Option<std::thread::Result<T>>>>,
     _task: Task,
 }
 
@@ -17,16 +23,16 @@ impl<T: Send + 'static> Job<T> {
         let result = Arc::new(Mutex::new(None));
         let (slot, wake, work) = (result.clone(), wake.clone(), Box::pin(work));
         let task = Task::spawn(async move {
-            let value = work.await;
+            let value = AssertUnwindSafe(work).catch_unwind().await;
             *slot.lock() = Some(value);
             wake.notify_one();
         });
         Job { result, _task: task }
     }
 
-    /// Its result, once.
+    /// Its result, once. If it has panicked, so does the worker, which would otherwise wait forever.
     pub(crate) fn take(&self) -> Option<T> {
-        self.result.lock().take()
+        self.result.lock().take().map(|result| result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 }
 
@@ -34,8 +40,20 @@ impl<T: Send + 'static> Job<T> {
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        Err(Ok(panic)) => resume_unwind(panic),
         // The runtime is shutting down.
         Err(Err(_)) => std::future::pending().await,
     }
+}
+
+/// Polls a condition; returns whether it held in time.
+pub(crate) async fn holds_within(limit: Duration, holds: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + limit;
+    while !holds() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    true
 }

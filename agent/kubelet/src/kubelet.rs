@@ -15,9 +15,11 @@ use skiff_kube::core::{Node, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
+use skiff_kube::recovery::supervise;
 use skiff_kube::{Api, Client, ObjectKey, Selector};
 use skiff_kubelet_server::Host;
-use tokio::sync::{Notify, watch};
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::context::{Context, node_reference};
@@ -27,7 +29,7 @@ use crate::metrics::Metrics;
 use crate::node::Machine;
 use crate::pods::Pods;
 use crate::userns::UserNamespaces;
-use crate::{Config, KubeletError, NetworkHook, eviction, logs, node, pods, runtime};
+use crate::{Config, KubeletError, NetworkHook, eviction, host, logs, node, pods, runtime, shutdown};
 
 /// A file that upstream's kubelet always keeps in its root folder, and this one never.
 pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
@@ -121,8 +123,22 @@ impl Kubelet {
         tasks.spawn(node::renew_lease(context.clone(), self.slow_heartbeat.read().clone()));
         tasks.spawn(pods::run(context.clone()));
         tasks.spawn(context.csi.clone().run());
-        tasks.spawn(eviction::run(context.clone()));
+        // It reads the specs of all pods.
+        let shared = context.clone();
+        tasks.spawn(supervise("eviction manager", move || eviction::run(shared.clone())));
+        tasks.spawn(shutdown::manager::run(context.clone()));
         tasks.spawn(logs::rotate(context));
+        let address = self.config.healthz;
+        if address.port() != 0 {
+            match TcpListener::bind(address).await {
+                Ok(listener) => {
+                    drop(tasks.spawn(skiff_kubelet_server::serve_healthz(listener, self.clone())))
+                }
+                Err(error) => {
+                    tracing::warn!(%address, %error, "failed to start the kubelet's healthz server")
+                }
+            }
+        }
         let ended = tasks.join_next().await.and_then(Result::err);
         KubeletError::Task(ended.map_or_else(|| "it returned".to_owned(), |error| error.to_string()))
     }
@@ -145,15 +161,16 @@ impl Kubelet {
         let Config { node_name, root_dir, pod_logs_dir, .. } = Config::clone(&self.config);
         let stats =
             skiff_stats::Provider::new(self.cri.clone(), cgroups.clone(), node_name, root_dir, pod_logs_dir);
-        let (hardware, config, top) = (stats.machine().await?, self.config.clone(), cgroups.clone());
+        let (hardware, mut config, top) =
+            (stats.machine().await?, Config::clone(&self.config), cgroups.clone());
         let machine = blocking(move || {
             let machine = Machine::read(&config, hardware)?;
             top.set_up(&machine.pods_limits)?;
-            // The OOM killer is to take pods first. Not every host lets a process lower its score.
-            let _ = fs::write("/proc/self/oom_score_adj", "-999");
-            Ok::<_, KubeletError>(machine)
+            host::set_up(&config.root_dir);
+            fit_to_cgroups(&mut config, &top);
+            Ok::<_, KubeletError>((machine, shutdown::interrupted::load(&config.root_dir), config))
         });
-        let machine = machine.await?;
+        let (machine, interrupted, config) = machine.await?;
 
         let client = &self.client;
         let node_changed = Arc::new(Notify::new());
@@ -167,7 +184,7 @@ impl Kubelet {
         });
         let context = Context {
             csi: csi.await,
-            config: self.config.clone(),
+            config: Arc::new(config),
             client: client.clone(),
             recorder: self.recorder.clone(),
             metrics: Metrics::new(&self.config.node_name),
@@ -180,6 +197,9 @@ impl Kubelet {
             node: self.node.clone(),
             node_changed,
             pressure: watch::Sender::default(),
+            shutting_down: watch::Sender::new(false),
+            interrupted: Arc::new(interrupted),
+            large_environment: Arc::new(Semaphore::new(1)),
             pods: Arc::new(Pods::new()),
             network_hook: self.network_hook.read().clone(),
             former_pod_cidrs: self.former_pod_cidrs.read().clone(),
@@ -194,6 +214,19 @@ impl Kubelet {
 
     fn context(&self) -> Option<Arc<Context>> {
         self.context.read().clone()
+    }
+}
+
+/// Turns off what the kernel cannot do. It blocks.
+fn fit_to_cgroups(config: &mut Config, cgroups: &Cgroups) {
+    config.cgroup_driver = Some(cgroups.driver());
+    if config.cpu_cfs_quota && !cgroups.has_cpu_quota() {
+        tracing::warn!("CPU limits are not enforced: the kernel has no CFS bandwidth control");
+        config.cpu_cfs_quota = false;
+    }
+    if config.limited_swap && !(cgroups.is_v2() && cgroups.has_swap_accounting()) {
+        tracing::warn!("swapBehavior LimitedSwap has no effect: it needs cgroup v2 with swap accounting");
+        config.limited_swap = false;
     }
 }
 
@@ -242,7 +275,7 @@ impl Host for Kubelet {
     }
 
     fn configz(&self) -> serde_json::Value {
-        self.config.configz()
+        self.context().map_or_else(|| self.config.configz(), |context| context.config.configz())
     }
 
     fn metrics(&self) -> String {

@@ -11,6 +11,7 @@
 //! node/       the Node, its status and its lease
 //! network     the hook between a pod's sandbox and its first container
 //! eviction/   what happens when the node runs low
+//! shutdown/   what happens when the host shuts down
 //! runtime     the runtime's health, and its events as wake-ups of workers
 //! ```
 //!
@@ -25,6 +26,7 @@ mod config;
 mod context;
 mod error;
 mod eviction;
+mod host;
 mod images;
 mod job;
 mod kubelet;
@@ -47,6 +49,7 @@ mod worker;
 pub use adoption::{AdoptionError, adopt_root};
 pub use config::{Config, ConfigError, ConfigFiles, FileError, FileSetting, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
+pub use host::KERNEL_TUNABLES;
 pub use kubelet::{Kubelet, check_root};
 pub use network::{NetworkHook, Start};
 pub use shutdown::PodShutdown;

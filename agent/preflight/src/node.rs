@@ -6,18 +6,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use skiff_kubelet::KERNEL_TUNABLES;
 use tokio::net::{TcpListener, UnixStream};
 use tokio::task::{JoinError, spawn_blocking};
-
-/// The kernel tunables that the kubelet expects. Upstream: `setupKernelTunables` of `pkg/kubelet/cm`.
-const TUNABLES: [(&str, &str); 6] = [
-    ("vm.overcommit_memory", "1"),
-    ("vm.panic_on_oom", "0"),
-    ("kernel.panic", "10"),
-    ("kernel.panic_on_oops", "1"),
-    ("kernel.keys.root_maxkeys", "1000000"),
-    ("kernel.keys.root_maxbytes", "25000000"),
-];
 
 /// What a node requires of its host.
 #[derive(Debug, Clone)]
@@ -114,7 +105,7 @@ async fn check_runtime(socket: Option<PathBuf>, cni_plugins: bool) -> Result<(),
 fn check_tunables(read: impl Fn(&str) -> Option<String>) -> Result<(), Error> {
     let differs = |(name, wanted): &&(&str, &str)| read(name).is_none_or(|found| found.trim() != *wanted);
     let wrong: Vec<String> =
-        TUNABLES.iter().filter(differs).map(|(name, wanted)| format!("{name}={wanted}")).collect();
+        KERNEL_TUNABLES.iter().filter(differs).map(|(name, wanted)| format!("{name}={wanted}")).collect();
     if wrong.is_empty() { Ok(()) } else { Err(Error::KernelTunables(wrong)) }
 }
 
@@ -125,7 +116,7 @@ mod tests {
     #[test]
     fn tunables_that_differ_are_named_with_their_values() {
         let required = |name: &str| {
-            TUNABLES.iter().find(|(known, _)| *known == name).map(|(_, value)| format!("{value}\n"))
+            KERNEL_TUNABLES.iter().find(|(known, _)| *known == name).map(|(_, value)| format!("{value}\n"))
         };
         check_tunables(required).unwrap();
         let error =

@@ -113,9 +113,14 @@ fn mount(host: &Host) -> Finding {
 fn swap(host: &Host) -> Finding {
     // The first line is a heading.
     let off = host.text("/proc/swaps").lines().count() <= 1;
-    let advice =
-        "pod memory limits are not enforced while swap is on; run swapoff -a and remove it from /etc/fstab";
-    Finding::new(Optional, "swap", off, if off { "off" } else { "on" }, advice)
+    // The root of cgroup v2 has no limits, so its children are checked too.
+    let root = host.path("/sys/fs/cgroup");
+    let children = std::fs::read_dir(&root).into_iter().flatten().flatten().map(|child| child.path());
+    let is_accounted = children.chain([root.clone()]).any(|dir| {
+        ["memory.swap.max", "memory.memsw.limit_in_bytes"].iter().any(|file| dir.join(file).exists())
+    });
+    let advice = "pods can swap beyond their memory limits; boot with swapaccount=1, or turn swap off";
+    Finding::new(Optional, "swap", off || is_accounted, if off { "off" } else { "on" }, advice)
 }
 
 /// Finds routes that overlap the pod or Service CIDRs.
@@ -246,6 +251,18 @@ mod tests {
             put(dir.path(), name, text);
         }
         dir
+    }
+
+    #[test]
+    fn swap_that_is_accounted_needs_no_advice() {
+        for file in ["init.scope/memory.swap.max", "memory/memory.memsw.limit_in_bytes"] {
+            let dir = good();
+            put(dir.path(), "proc/swaps", "Filename Type\n/dev/sda2 partition\n");
+            put(dir.path(), &format!("sys/fs/cgroup/{file}"), "");
+            let findings = vec![swap(&Host::at(dir.path()))];
+            let text = Report { kernel: String::new(), source: String::new(), findings }.text();
+            assert!(text.contains("- swap: on\n"), "{text}");
+        }
     }
 
     #[test]

@@ -14,15 +14,17 @@ mod rates;
 mod runtime;
 mod storage;
 mod summary;
+mod swap;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 pub use node::{Filesystem, Level, Machine, NodeResources};
 pub use persistent::{Meter, PersistentVolumes, PodVolumeStats, PvcReference, SummaryWithVolumes, Tracked};
-pub use procfs::memory_capacity;
+pub use procfs::{memory_capacity, swap};
 pub use provider::Provider;
 pub use summary::*;
+pub use swap::SwapUsage;
 
 /// Figures could not be read.
 #[derive(Debug, thiserror::Error)]

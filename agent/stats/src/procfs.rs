@@ -27,6 +27,17 @@ pub fn memory_capacity() -> Result<u64, Error> {
     read("/proc/meminfo", |text| field(text, "MemTotal:")?.checked_mul(1024))
 }
 
+/// The machine's swap, in bytes.
+///
+/// # Errors
+/// `/proc/meminfo` cannot be read.
+pub fn swap() -> Result<Level, Error> {
+    read("/proc/meminfo", |text| {
+        let bytes = |key| field(text, key)?.checked_mul(1024);
+        Some(Level { capacity: bytes("SwapTotal:")?, available: bytes("SwapFree:")? })
+    })
+}
+
 pub(crate) fn machine() -> Result<Machine, Error> {
     let memory_bytes = memory_capacity()?;
     read("/proc/stat", |text| {

@@ -16,7 +16,8 @@ use crate::pods::value;
 use crate::rates::Rates;
 use crate::storage::Storage;
 use crate::{
-    Error, Machine, NodeResources, PersistentVolumes, RuntimeStats, Summary, node, pods, procfs, runtime,
+    Error, Machine, NodeResources, PersistentVolumes, RuntimeStats, Summary, SwapUsage, node, pods, procfs,
+    runtime, swap,
 };
 
 /// How many summaries may be asking the runtime at once; others wait.
@@ -111,6 +112,12 @@ impl Provider {
             Ok(summary)
         })
         .await?
+    }
+
+    /// The swap usage of what a summary lists.
+    pub async fn swap_usage(&self, summary: Arc<Summary>) -> SwapUsage {
+        let cgroups = self.cgroups.clone();
+        spawn_blocking(move || swap::usage(&cgroups, &summary)).await.unwrap_or_default()
     }
 
     async fn image_filesystem(&self) -> Result<(PathBuf, pb::FilesystemUsage), Error> {

@@ -56,13 +56,11 @@ pub(super) fn warn_of_components(settings: &Settings, warnings: &mut Vec<String>
         };
         warnings.push(format!("--disable {name} has no effect, except on a manifest of that name; {hint}"));
     }
-    for (flag, why) in [
-        ("embedded-registry", "nodes do not share images; each pulls or imports its own"),
-        ("disable-cloud-controller", "there is no cloud controller manager"),
-    ] {
-        if settings.bool(flag) {
-            warnings.push(format!("--{flag} has no effect: {why}"));
-        }
+    if settings.bool("embedded-registry") {
+        warnings.push(
+            "--embedded-registry has no effect: nodes do not share images; each pulls or imports its own"
+                .to_owned(),
+        );
     }
 }
 

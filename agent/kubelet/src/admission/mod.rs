@@ -2,9 +2,11 @@
 //!
 //! Upstream: `pkg/kubelet/lifecycle`.
 
+pub(crate) mod limits;
 pub(crate) mod resize;
 pub(crate) mod sysctl;
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use skiff_kube::core::{ContainerPort, Node, Pod};
@@ -34,6 +36,7 @@ pub(crate) struct Candidate<'a> {
     machine: &'a Machine,
     runtime: Arc<RuntimeState>,
     pressure: Pressure,
+    shutting_down: bool,
 }
 
 /// Why a pod may not run here; shown as upstream's message.
@@ -61,6 +64,10 @@ pub(crate) enum Rejection {
     SupplementalGroupsPolicy,
     #[error("Pod requires node features that are not available: {0}")]
     Feature(&'static str),
+    #[error("Pod was rejected as the node is shutting down.")]
+    Shutdown,
+    #[error(transparent)]
+    Limit(#[from] limits::Exceeded),
 }
 
 impl Rejection {
@@ -77,6 +84,8 @@ impl Rejection {
             Rejection::AppArmor => "AppArmor",
             Rejection::SupplementalGroupsPolicy => "SupplementalGroupsPolicyNotSupported",
             Rejection::Feature(_) => "PodFeatureUnsupported",
+            Rejection::Shutdown => "NodeShutdown",
+            Rejection::Limit(_) => limits::REASON,
         };
         reason.to_owned()
     }
@@ -90,7 +99,16 @@ impl<'a> Candidate<'a> {
         others: &'a [Arc<Pod>],
     ) -> Self {
         let (runtime, pressure) = (context.runtime.borrow().clone(), *context.pressure.borrow());
-        Candidate { pod, node, others, config: &context.config, machine: &context.machine, runtime, pressure }
+        Candidate {
+            pod,
+            node,
+            others,
+            config: &context.config,
+            machine: &context.machine,
+            runtime,
+            pressure,
+            shutting_down: *context.shutting_down.borrow(),
+        }
     }
 
     fn allocatable(&self, resource: &str) -> Option<&Quantity> {
@@ -165,6 +183,11 @@ impl<'a> Candidate<'a> {
 /// Decides on a new pod.
 pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
     let Candidate { pod, node, others, config, .. } = *candidate;
+    if candidate.shutting_down {
+        return Err(Rejection::Shutdown);
+    }
+    limits::check(pod)?;
+    limits::check_namespace(pod, others, config.max_pods)?;
     candidate.check_features()?;
     sysctl::check(pod, &config.allowed_unsafe_sysctls)?;
     if !is_critical(pod) {
@@ -172,7 +195,10 @@ pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
     }
     // Nothing could make room for a static pod, nor run it elsewhere.
     if !is_static(pod) {
-        let (used, capacity) = (others.len() as i64, config.max_pods.into());
+        let (used, capacity) = (
+            others.len() as i64,
+            candidate.machine.allocatable.get("pods").map_or(config.max_pods.into(), quantity::value),
+        );
         if used >= capacity {
             return Err(Rejection::OutOf { resource: "pods".to_owned(), requested: 1, used, capacity });
         }
@@ -187,21 +213,30 @@ pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
             return Err(Rejection::Taint);
         }
     }
-    let taken = |port| others.iter().flat_map(|other| host_ports(other)).any(|other| collide(port, other));
-    if host_ports(pod).any(taken) { Err(Rejection::Ports) } else { Ok(()) }
+    if has_port_conflict(pod, others) { Err(Rejection::Ports) } else { Ok(()) }
 }
 
-fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+pub(crate) fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     containers(pod)
         .flat_map(|container| container.ports.iter().flatten())
         .filter(|port| port.host_port.unwrap_or(0) > 0)
 }
 
-fn collide(a: &ContainerPort, b: &ContainerPort) -> bool {
-    let any_address = |port: &ContainerPort| matches!(port.host_ip.as_deref(), None | Some("" | "0.0.0.0"));
-    a.host_port == b.host_port
-        && a.protocol.as_deref().unwrap_or("TCP") == b.protocol.as_deref().unwrap_or("TCP")
-        && (any_address(a) || any_address(b) || a.host_ip == b.host_ip)
+fn has_port_conflict(pod: &Pod, others: &[Arc<Pod>]) -> bool {
+    /// The address is `None` for all of the node's.
+    fn socket(port: &ContainerPort) -> ((Option<i32>, &str), Option<&str>) {
+        let address = port.host_ip.as_deref().filter(|ip| !matches!(*ip, "" | "0.0.0.0"));
+        ((port.host_port, port.protocol.as_deref().unwrap_or("TCP")), address)
+    }
+    let mut wanted = HashMap::<_, HashSet<_>>::new();
+    for (port, address) in host_ports(pod).map(socket) {
+        wanted.entry(port).or_default().insert(address);
+    }
+    others.iter().flat_map(|other| host_ports(other)).map(socket).any(|(port, address)| {
+        wanted
+            .get(&port)
+            .is_some_and(|own| address.is_none() || own.contains(&None) || own.contains(&address))
+    })
 }
 
 fn tolerates(pod: &Pod, taint: &skiff_kube::core::Taint) -> bool {
@@ -236,6 +271,7 @@ mod tests {
             machine: &machine,
             runtime,
             pressure,
+            shutting_down: false,
         })
     }
 

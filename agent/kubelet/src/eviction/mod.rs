@@ -20,6 +20,7 @@ use observe::{Breach, Observer};
 
 use crate::context::Context;
 use crate::images::{self, Collector};
+use crate::job::holds_within;
 use crate::pods::{Kill, KillCause, PodHandle, Stage, is_static};
 use crate::{Signal, Threshold};
 
@@ -28,9 +29,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this long beyond its grace period it has had its SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);
-const RELEASE_POLL: Duration = Duration::from_millis(250);
 /// The priority of `system-cluster-critical`.
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+pub(crate) const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 /// Whether a pod is never evicted.
 pub(crate) fn is_critical(pod: &Pod) -> bool {
@@ -167,15 +167,4 @@ async fn evict(
         reserve::release(context).await;
         holds_within(RELEASE_TIMEOUT, is_released).await;
     }
-}
-
-async fn holds_within(limit: Duration, holds: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
-    while !holds() {
-        if Instant::now() >= deadline {
-            return false;
-        }
-        sleep(RELEASE_POLL).await;
-    }
-    true
 }

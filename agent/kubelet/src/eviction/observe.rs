@@ -41,6 +41,8 @@ pub(super) struct Observer {
     last_met: BTreeMap<Signal, Instant>,
     /// Since when a soft threshold has been met without a break.
     soft_since: BTreeMap<Signal, Instant>,
+    /// The thresholds that called for an eviction last time. They hold until the minimum is reclaimed.
+    reclaiming: Vec<Breach>,
 }
 
 impl Observer {
@@ -52,13 +54,23 @@ impl Observer {
         resources: &NodeResources,
         now: Instant,
     ) -> (Pressure, Option<Breach>) {
-        let met = |thresholds: &BTreeMap<Signal, Threshold>, soft| -> Vec<Breach> {
-            let levels = thresholds.iter().map(|(signal, threshold)| {
+        let met = |thresholds: &BTreeMap<Signal, Threshold>, soft: bool| -> Vec<Breach> {
+            let levels = thresholds.iter().filter_map(|(signal, threshold)| {
                 let level = level(*signal, pods, resources);
                 let threshold = if level.capacity == 0 { 0 } else { threshold.of(level.capacity) };
-                Breach { signal: *signal, threshold, available: level.available, soft }
+                let is_reclaiming =
+                    self.reclaiming.iter().any(|last| last.signal == *signal && last.soft == soft);
+                let reclaim = config.eviction_minimum_reclaim.get(signal).filter(|_| is_reclaiming);
+                let target =
+                    threshold.saturating_add(reclaim.map_or(0, |reclaim| reclaim.of(level.capacity)));
+                (level.available < target).then_some(Breach {
+                    signal: *signal,
+                    threshold,
+                    available: level.available,
+                    soft,
+                })
             });
-            levels.filter(|breach| breach.available < breach.threshold).collect()
+            levels.collect()
         };
         let (hard, mut soft) = (met(&config.eviction_hard, false), met(&config.eviction_soft, true));
         self.last_met.retain(|_, at| now - *at < config.eviction_pressure_transition_period);
@@ -76,7 +88,8 @@ impl Observer {
                 _ => pressure.disk = true,
             }
         }
-        (pressure, hard.into_iter().chain(soft).min_by_key(|breach| (breach.signal, breach.soft)))
+        self.reclaiming = [hard, soft].concat();
+        (pressure, self.reclaiming.iter().copied().min_by_key(|breach| (breach.signal, breach.soft)))
     }
 }
 
@@ -104,9 +117,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn by_default_eviction_begins_below_5_percent_of_the_disk_and_ends_at_15() {
+        let (config, mut observer) = (Config::new("n".to_owned(), Vec::new()), Observer::default());
+        let mut resources =
+            NodeResources { memory: Level { capacity: 1 << 30, available: 1 }, ..Default::default() };
+        let evicts = [12, 5, 4, 14, 15, 6].map(|available| {
+            resources.node_fs.bytes = Level { capacity: 100, available };
+            resources.image_fs.bytes = resources.node_fs.bytes;
+            observer.observe(&config, &Limits::default(), &resources, Instant::now()).1.is_some()
+        });
+        assert_eq!(evicts, [false, false, true, true, false, false]);
+    }
+
+    #[test]
     fn a_soft_threshold_evicts_after_its_grace_period_and_pressure_outlasts_it() {
         let mut config = Config::new("n".to_owned(), Vec::new());
-        for flag in ["eviction-soft=memory.available<1Gi", "eviction-soft-grace-period=memory.available=1m"] {
+        for flag in [
+            "eviction-hard=memory.available<100Mi",
+            "eviction-soft=memory.available<1Gi",
+            "eviction-soft-grace-period=memory.available=1m",
+        ] {
             config.set_flag(flag).unwrap();
         }
         let (mut observer, start) = (Observer::default(), Instant::now());

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use skiff_cgroups::Limits;
-use skiff_kube::core::NodeSystemInfo;
+use skiff_kube::core::{NodeSwapStatus, NodeSystemInfo};
 use skiff_kube::{Quantity, ResourceList, quantity};
 
-use crate::{Config, KubeletError, Signal, VERSION};
+use crate::{Config, ConfigError, KubeletError, Signal, VERSION};
 
 /// What does not change while the kubelet runs.
 #[derive(Debug, Default)]
@@ -18,6 +18,7 @@ pub(crate) struct Machine {
     /// The limits of the cgroup of all pods.
     pub(crate) pods_limits: Limits,
     pub(crate) memory_bytes: i64,
+    pub(crate) swap_bytes: i64,
     /// The bytes in huge pages, by page size.
     pub(crate) hugepages: BTreeMap<u64, i64>,
     pub(crate) has_apparmor: bool,
@@ -38,8 +39,15 @@ impl Machine {
         let pids = line("/proc/sys/kernel/pid_max").parse().unwrap_or(i64::MAX);
         let thermal =
             (0..hardware.cores).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}/thermal_throttle"));
+        let swap_bytes = skiff_stats::swap().map_or(0, |swap| swap.capacity.cast_signed());
+        if config.fail_swap_on && swap_bytes > 0 {
+            let (flag, value) = ("failSwapOn".to_owned(), "true".to_owned());
+            return Err(ConfigError::Value { flag, value, expected: "possible while swap is on" }.into());
+        }
+        let swap = (swap_bytes > 0).then_some(NodeSwapStatus { capacity: Some(swap_bytes) });
         Ok(Machine {
-            info: system_info(),
+            info: NodeSystemInfo { swap, ..system_info() },
+            swap_bytes,
             has_apparmor: line("/sys/module/apparmor/parameters/enabled") == "Y",
             thermal_paths: thermal.filter(|path| fs::exists(path).unwrap_or(false)).collect(),
             ..Machine::with(config, hardware.cores, hardware.memory_bytes, disk, pids, hugepages())
@@ -67,12 +75,14 @@ impl Machine {
         let free_memory =
             less(less(pods_memory, threshold(Signal::MemoryAvailable, memory)), hugepages.values().sum());
         let free_disk = less(disk.cast_signed(), reserved("ephemeral-storage", quantity::value));
+        let by_cores =
+            if config.pods_per_core == 0 { u64::MAX } else { cores * u64::from(config.pods_per_core) };
         let list = |cpu, memory, disk| {
             let mut list = ResourceList::from([
                 ("cpu".to_owned(), quantity::from_milli(cpu)),
                 ("memory".to_owned(), quantity::from_bytes(memory)),
                 ("ephemeral-storage".to_owned(), quantity::from_bytes(disk)),
-                ("pods".to_owned(), Quantity(config.max_pods.to_string())),
+                ("pods".to_owned(), Quantity(by_cores.min(config.max_pods.into()).to_string())),
             ]);
             let name = |size: u64| format!("hugepages-{}", quantity::from_bytes(size.cast_signed()).0);
             list.extend(hugepages.iter().map(|(size, bytes)| (name(*size), quantity::from_bytes(*bytes))));
@@ -140,12 +150,14 @@ mod tests {
         let mut config = Config::new("n".to_owned(), Vec::new());
         config.set_flag("system-reserved=cpu=300m,memory=1Gi").unwrap();
         config.set_flag("kube-reserved=cpu=200m").unwrap();
+        config.set_flag("eviction-hard=memory.available<100Mi,nodefs.available<10%").unwrap();
+        config.set_flag("pods-per-core=20").unwrap();
         let machine = Machine::with(&config, 2, 4 << 30, 100 << 30, 1000, [(2 << 20, 24 << 20)].into());
         let allocatable: Vec<_> =
             machine.allocatable.iter().map(|(name, q)| format!("{name}={}", q.0)).collect();
         assert_eq!(
             allocatable,
-            ["cpu=1500m", "ephemeral-storage=90Gi", "hugepages-2Mi=24Mi", "memory=2948Mi", "pods=110"]
+            ["cpu=1500m", "ephemeral-storage=90Gi", "hugepages-2Mi=24Mi", "memory=2948Mi", "pods=40"]
         );
         assert_eq!(machine.pods_limits.memory, Some(3 << 30));
     }

@@ -1,5 +1,6 @@
 //! The Node object: its registration, status and lease. Upstream: `pkg/kubelet/kubelet_node_status.go`.
 
+mod cloud_provider;
 mod lease;
 mod machine;
 mod status;
@@ -8,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
 use skiff_health::{Area, Check};
 use skiff_kube::core::{Node, NodeSpec};
 use skiff_kube::informer::{Change, Informer};
@@ -21,8 +21,6 @@ pub(crate) use machine::Machine;
 
 use crate::context::Context;
 
-/// The status is written at least this often.
-const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Images that something else has added or removed are noticed within this time.
 const IMAGES_INTERVAL: Duration = Duration::from_secs(60);
 /// A runtime that hangs must not hold up the status that says so.
@@ -34,10 +32,11 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_s
 pub(crate) async fn report(context: Arc<Context>) {
     let api = Api::<Node>::all(&context.client);
     let (mut backoff, mut reported) = (RETRY, None);
+    cloud_provider::warn_of_unused_flags(&context.config);
     let check = Check::new(Area::Node);
     while let Err(error) = register(&context, &api).await {
         check.fail(format!("the kubelet cannot register its Node: {error}"));
-        if reported.as_ref() != Some(&error) {
+        if !error.is_conflict() && reported.as_ref() != Some(&error) {
             tracing::warn!(%error, "cannot register the node yet; trying again");
         }
         reported = Some(error);
@@ -73,10 +72,10 @@ pub(crate) async fn report(context: Arc<Context>) {
         let pause = match written {
             Ok(written) => {
                 if written && due {
-                    heartbeat = Instant::now() + REPORT_INTERVAL;
+                    heartbeat = Instant::now() + context.config.node_status_report_frequency;
                 }
                 backoff.reset();
-                IMAGES_INTERVAL
+                IMAGES_INTERVAL.min(context.config.node_status_report_frequency)
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot update the node's status; trying again");
@@ -103,27 +102,27 @@ fn labels(context: &Context) -> BTreeMap<String, String> {
 
 async fn register(context: &Context, api: &Api<Node>) -> Result<(), Error> {
     let config = &context.config;
-    let attach_detach =
-        ("volumes.kubernetes.io/controller-managed-attach-detach".to_owned(), "true".to_owned());
+    let describe = |node: &mut Node| {
+        node.metadata.labels.get_or_insert_default().extend(labels(context));
+        let attach_detach = "volumes.kubernetes.io/controller-managed-attach-detach".to_owned();
+        node.metadata.annotations.get_or_insert_default().insert(attach_detach, "true".to_owned());
+        cloud_provider::apply(config, node);
+    };
+    let taints = Some(cloud_provider::initial_taints(config)).filter(|taints| !taints.is_empty());
     let mut node = Node {
-        metadata: ObjectMeta {
-            name: Some(config.node_name.clone()),
-            labels: Some(labels(context)),
-            annotations: Some([attach_detach].into()),
-            ..ObjectMeta::default()
-        },
-        spec: Some(NodeSpec {
-            taints: (!config.taints.is_empty()).then(|| config.taints.clone()),
-            provider_id: config.provider_id.clone(),
-            ..NodeSpec::default()
-        }),
+        metadata: ObjectMeta { name: Some(config.node_name.clone()), ..ObjectMeta::default() },
+        spec: Some(NodeSpec { taints, ..NodeSpec::default() }),
         status: None,
     };
+    describe(&mut node);
     status::fill(context, node.status.get_or_insert_default(), None, true);
     match api.create(&node).await {
         Err(error) if error.is_already_exists() => {
-            let metadata = json!({"labels": node.metadata.labels, "annotations": node.metadata.annotations});
-            api.patch(&config.node_name, &Patch::Merge(json!({"metadata": metadata}))).await.map(drop)
+            let old = api.get(&config.node_name).await?;
+            let mut new = old.clone();
+            describe(&mut new);
+            let Some(patch) = Patch::between(&old, &new) else { return Ok(()) };
+            api.patch(&config.node_name, &patch).await.map(drop)
         }
         created => created.map(drop),
     }

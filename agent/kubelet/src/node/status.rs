@@ -7,11 +7,11 @@ use skiff_kube::core::{
 };
 use skiff_kube::{ResourceList, now, quantity};
 
+use super::cloud_provider;
 use crate::Config;
 use crate::context::Context;
 
 /// The largest images are listed, each with so many names.
-const MAX_IMAGES: usize = 50;
 const MAX_NAMES: usize = 5;
 /// Without these, the API server refuses to resize a pod's own resources or its init containers.
 const DECLARED_FEATURES: [&str; 2] =
@@ -25,7 +25,9 @@ pub(super) fn fill(
     heartbeat: bool,
 ) {
     let runtime = context.runtime.borrow().clone();
-    status.addresses = Some(addresses(&context.config));
+    if !cloud_provider::is_external(&context.config) || status.addresses.as_ref().is_none_or(Vec::is_empty) {
+        status.addresses = Some(addresses(&context.config));
+    }
     let endpoint = DaemonEndpoint { port: context.config.port.into() };
     status.daemon_endpoints = Some(NodeDaemonEndpoints { kubelet_endpoint: Some(endpoint) });
     status.declared_features = Some(DECLARED_FEATURES.map(str::to_owned).into());
@@ -56,12 +58,17 @@ pub(super) fn fill(
     });
     status.volumes_in_use = Some(context.csi.volumes_in_use()).filter(|volumes| !volumes.is_empty());
     if let Some(images) = images {
-        status.images = (!images.is_empty()).then(|| largest(images));
+        let count = context.config.node_status_max_images.try_into().unwrap_or(usize::MAX);
+        status.images = Some(largest(images, count)).filter(|images| !images.is_empty());
     }
 
     let pressure = *context.pressure.borrow();
-    let problems: Vec<&str> =
-        [&runtime.problem, &runtime.network_problem].into_iter().flatten().map(String::as_str).collect();
+    let shutdown = context.shutting_down.borrow().then(|| "node is shutting down".to_owned());
+    let problems: Vec<&str> = [&runtime.problem, &runtime.network_problem, &shutdown]
+        .into_iter()
+        .flatten()
+        .map(String::as_str)
+        .collect();
     let problems = problems.join(", ");
     let conditions = status.conditions.get_or_insert_default();
     for (kind, holds, if_true, if_false) in [
@@ -138,9 +145,9 @@ fn addresses(config: &Config) -> Vec<NodeAddress> {
         .collect()
 }
 
-fn largest(mut images: Vec<pb::Image>) -> Vec<ContainerImage> {
+fn largest(mut images: Vec<pb::Image>, count: usize) -> Vec<ContainerImage> {
     images.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.id.cmp(&b.id)));
-    let listed = images.into_iter().take(MAX_IMAGES).map(|mut image| {
+    let listed = images.into_iter().take(count).map(|mut image| {
         image.repo_digests.sort();
         image.repo_tags.sort();
         let names = image.repo_digests.into_iter().chain(image.repo_tags).take(MAX_NAMES).collect();

@@ -2,21 +2,19 @@
 //!
 //! Upstream: `syncLoop` in `pkg/kubelet/kubelet.go`.
 
-use std::collections::HashSet;
-use std::panic::AssertUnwindSafe;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use skiff_kube::core::{Node, Pod, PodCondition, PodStatus};
 use skiff_kube::informer::Informer;
 use skiff_kube::pod::is_terminal;
 use skiff_kube::{Api, Object};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
-use super::{Kill, KillCause, PodHandle, is_static, mirror, orphans, static_pods};
-use crate::admission::{self, Candidate, Rejection, resize};
+use super::{Kill, KillCause, PodHandle, is_static, isolation, mirror, orphans, static_pods};
+use crate::admission::{self, Candidate, Rejection, limits, resize};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::is_uid;
@@ -26,7 +24,7 @@ use crate::{network, worker};
 const API_WAIT: Duration = Duration::from_secs(5);
 /// How often the runtime and the disk are searched for pods that no source has.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(300);
-/// After a search that failed, and after a worker's panic.
+/// After a search that failed.
 const RETRY: Duration = Duration::from_secs(5);
 
 struct Dispatcher<'a> {
@@ -36,6 +34,8 @@ struct Dispatcher<'a> {
     workers: JoinSet<String>,
     /// The CPU shares of the Burstable cgroup.
     burstable_shares: Option<u64>,
+    /// By UID: the pods whose admission or update has panicked. They are skipped until they change.
+    panicked: HashMap<String, Arc<Pod>>,
 }
 
 pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
@@ -47,7 +47,13 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
     // Mirrors whose file went while the kubelet was away.
     informer.list().iter().for_each(|pod| context.pods.outdated.add(pod.key()));
 
-    let mut dispatcher = Dispatcher { context, informer, workers: JoinSet::new(), burstable_shares: None };
+    let mut dispatcher = Dispatcher {
+        context,
+        informer,
+        workers: JoinSet::new(),
+        burstable_shares: None,
+        panicked: HashMap::new(),
+    };
     // Those that the files no longer have end as their own spec says, and before their successors start.
     for pod in static_pods::remembered(&context.config.root_dir).await {
         if !context.pods.is_in_files(pod.uid()) {
@@ -95,13 +101,23 @@ impl Dispatcher<'_> {
         // What runs already has its resources; of the others the older is admitted first.
         desired
             .sort_by_key(|pod| (!was_admitted(pod.status.as_ref()), pod.metadata.creation_timestamp.clone()));
+        self.panicked.retain(|uid, _| uids.contains(uid));
         for pod in desired {
-            match pods.get(pod.uid()) {
-                Some(handle) => self.update(&handle, pod),
-                None => self.add(pod).await,
+            if self.panicked.get(pod.uid()).is_some_and(|known| Arc::ptr_eq(known, &pod)) {
+                continue;
+            }
+            let dispatch = async {
+                match pods.get(pod.uid()) {
+                    Some(handle) => self.update(&handle, pod.clone()),
+                    None => self.add(pod.clone()).await,
+                }
+            };
+            if isolation::catch(dispatch).await.is_none() {
+                report_panic(self.context, &pod);
+                self.panicked.insert(pod.uid().to_owned(), pod);
             }
         }
-        self.update_qos_cgroups().await;
+        isolation::catch(self.update_qos_cgroups()).await;
         uids
     }
 
@@ -135,7 +151,9 @@ impl Dispatcher<'_> {
                 let message = format!("Pod was rejected: {message}");
                 handle.kill(Kill { cause: KillCause::Rejected, reason, message, grace: None });
             }
-        } else if let Some(allocated) = resize::allocated_before(&pod) {
+        } else if limits::check(&pod).is_ok()
+            && let Some(allocated) = resize::allocated_before(&pod)
+        {
             handle.state().pod = Arc::new(allocated);
             self.update(&handle, pod);
         }
@@ -147,7 +165,7 @@ impl Dispatcher<'_> {
         let admit = |node: Option<&Node>| admission::admit(&Candidate::new(self.context, pod, node, &others));
         let verdict = admit(node.as_deref());
         // The scheduler may have seen a newer Node than the informer has.
-        if verdict.is_err()
+        if matches!(verdict, Err(Rejection::OutOf { .. } | Rejection::Affinity | Rejection::Taint))
             && !is_static(pod)
             && let Ok(node) = Api::<Node>::all(&self.context.client).get(&self.context.config.node_name).await
         {
@@ -202,14 +220,16 @@ impl Dispatcher<'_> {
         context.pods.handles.lock().insert(handle.uid.clone(), handle.clone());
         context.pods.outdated.add(handle.key.clone());
         self.workers.spawn(async move {
-            while AssertUnwindSafe(Box::pin(worker::run(context.clone(), handle.clone())))
-                .catch_unwind()
-                .await
-                .is_err()
-            {
-                tracing::error!(pod = %handle.key, "the pod's worker panicked; starting it again");
-                sleep(RETRY).await;
-            }
+            let panicked = || {
+                report_panic(&context, &handle.pod());
+                let mut state = handle.state();
+                // As an orphan, it is cleaned up without whatever in its spec or status has caused that.
+                if state.removed {
+                    state.pod = Arc::new(Pod { metadata: state.pod.metadata.clone(), ..Pod::default() });
+                    state.status = None;
+                }
+            };
+            isolation::restart_on_panic(|| worker::run(context.clone(), handle.clone()), panicked).await;
             handle.uid.clone()
         });
     }
@@ -224,6 +244,11 @@ impl Dispatcher<'_> {
             }
         }
     }
+}
+
+fn report_panic(context: &Context, pod: &Pod) {
+    tracing::error!(pod = %pod.key(), "recovered from a panic; other pods are not affected");
+    context.recorder.warning(&pod.reference(), isolation::REASON, isolation::MESSAGE);
 }
 
 /// Only a kubelet sets the start time, and only once it has admitted the pod.

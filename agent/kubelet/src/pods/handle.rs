@@ -80,6 +80,8 @@ pub(crate) enum KillCause {
     NodePressure,
     /// It used more local storage than it may.
     StorageLimit,
+    /// The host shuts down.
+    NodeShutdown,
 }
 
 impl PodState {
@@ -132,9 +134,14 @@ impl PodHandle {
     /// The pod with its newest status; `None` once it is removed.
     pub(crate) fn with_status(&self) -> Option<Arc<Pod>> {
         let PodState { source, status, removed, .. } = self.state().clone();
+        if removed {
+            return None;
+        }
+        // Every scrape asks for all pods, so only those are copied whose status the API server lacks.
+        let newer = status
+            .filter(|status| Some(&super::status_manager::merge(&source, status)) != source.status.as_ref());
+        let Some(status) = newer else { return Some(source) };
         let (metadata, spec) = (source.metadata.clone(), source.spec.clone());
-        (!removed).then(|| {
-            Arc::new(Pod { metadata, spec, status: status.as_deref().or(source.status.as_ref()).cloned() })
-        })
+        Some(Arc::new(Pod { metadata, spec, status: Some(PodStatus::clone(&status)) }))
     }
 }

@@ -2,6 +2,7 @@
 
 mod dispatcher;
 mod handle;
+mod isolation;
 mod mirror;
 mod orphans;
 mod static_pods;

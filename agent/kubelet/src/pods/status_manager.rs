@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::informer::{Change, Informer};
-use skiff_kube::meta::{DeleteOptions, Preconditions};
+use skiff_kube::meta::{DeleteOptions, ObjectMeta, Preconditions};
 use skiff_kube::pod::{is_terminal, spec};
 use skiff_kube::{Api, Error, Object, ObjectKey, Patch};
 
-use super::{Pods, Stage, is_static, mirror};
+use super::{Pods, Stage, is_static, isolation, mirror};
 use crate::context::Context;
 use crate::worker::owns_condition;
 
@@ -29,7 +29,12 @@ pub(super) async fn run(context: &Context, informer: &Informer<Pod>) {
     loop {
         let item = queue.get().await;
         let key = &item.key;
-        match reconcile(context, informer, key).await {
+        let Some(result) = isolation::catch(reconcile(context, informer, key)).await else {
+            tracing::error!(pod = %key, "the update of the pod's status panicked; requeued");
+            queue.add_after(key.clone(), REFUSED_RETRY);
+            continue;
+        };
+        match result {
             Ok(()) => queue.forget(key),
             Err(error) if error.is_transient() || error.is_conflict() || error.is_already_exists() => {
                 tracing::debug!(pod = %key, %error, "cannot update the pod yet; requeued");
@@ -66,8 +71,10 @@ async fn reconcile(context: &Context, informer: &Informer<Pod>, key: &ObjectKey)
     let Some(state) = state.filter(|state| state.observed) else { return Ok(()) };
     let merged = state.status.as_ref().map(|status| merge(&stored, status));
     if merged.is_some() && merged != stored.status {
-        // Without the spec, which is the larger part and the same.
-        let with = |status| Pod { metadata: stored.metadata.clone(), spec: None, status };
+        // Without the spec, labels and annotations, which are the larger part and the same.
+        let (uid, resource_version) = (stored.metadata.uid.clone(), stored.metadata.resource_version.clone());
+        let metadata = ObjectMeta { uid, resource_version, ..ObjectMeta::default() };
+        let with = |status| Pod { metadata: metadata.clone(), spec: None, status };
         if let Some(patch) = Patch::between(&with(stored.status.clone()), &with(merged)) {
             match api.patch_status(&key.name, &patch).await {
                 Err(error) if error.is_not_found() => return Ok(()),
@@ -95,7 +102,7 @@ async fn delete(api: &Api<Pod>, pod: &Pod) -> Result<(), Error> {
 }
 
 /// The worker's status, with what others own of the stored one.
-fn merge(stored: &Pod, own: &PodStatus) -> PodStatus {
+pub(super) fn merge(stored: &Pod, own: &PodStatus) -> PodStatus {
     let old = stored.status.clone().unwrap_or_default();
     let old_conditions = old.conditions.unwrap_or_default();
     let mut conditions = own.conditions.clone().unwrap_or_default();

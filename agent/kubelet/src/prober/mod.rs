@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use skiff_kube::Task;
 use skiff_kube::core::{ObjectReference, Probe};
 use tokio::time::{Instant, sleep_until};
 
 use action::{Outcome, Target};
 
 use crate::context::Context;
+use crate::job::Job;
 use crate::pods::PodHandle;
 
 /// A container that is not ready or started yet is asked once more this long after its initial delay, without
@@ -39,7 +39,7 @@ pub(crate) struct Health {
 /// The probes of one running container. They end when it is dropped.
 pub(crate) struct Prober {
     shared: Arc<Shared>,
-    _task: Task,
+    job: Job<()>,
 }
 
 struct Shared {
@@ -72,7 +72,7 @@ impl Prober {
         let since = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
         let shared = Arc::new(Shared { context, handle, target, reference, since, health });
         let probes = shared.clone();
-        let task = Task::spawn(async move {
+        let job = Job::spawn(&shared.handle.notify, async move {
             if !started {
                 Box::pin(probes.run(Kind::Startup)).await;
             }
@@ -80,10 +80,12 @@ impl Prober {
                 tokio::join!(Box::pin(probes.run(Kind::Liveness)), Box::pin(probes.run(Kind::Readiness)));
             }
         });
-        Prober { shared, _task: task }
+        Prober { shared, job }
     }
 
     pub(crate) fn health(&self) -> Health {
+        // Passes a panic on.
+        self.job.take();
         *self.shared.health.lock()
     }
 }

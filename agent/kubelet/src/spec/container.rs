@@ -17,6 +17,8 @@ pub(crate) use mounts::{devices, status_of_mounts, termination_log};
 
 /// The annotation with the `hash` that a container was created with.
 pub(crate) const HASH: &str = "io.kubernetes.container.hash";
+/// The seconds that it has to stop, for when its pod is not known.
+pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
 const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
 
 /// All that a container's configuration follows from.
@@ -52,7 +54,10 @@ pub(crate) fn log_file(name: &str, attempt: u32) -> String {
 }
 
 /// Also prepares the files that are mounted into the container.
-pub(crate) async fn config(setting: &Setting<'_>) -> Result<pb::ContainerConfig, SpecError> {
+pub(crate) async fn config(
+    setting: &Setting<'_>,
+    mut expander: Expander,
+) -> Result<pb::ContainerConfig, SpecError> {
     let Setting { context, pod, member, image, attempt, target, .. } = *setting;
     let spec = &member.spec;
     let user = sandbox::user_mapping(setting.sandbox);
@@ -63,7 +68,6 @@ pub(crate) async fn config(setting: &Setting<'_>) -> Result<pb::ContainerConfig,
             security.supplemental_groups.push(group);
         }
     }
-    let mut expander = Expander::new();
     let environment = env::environment(setting, &mut expander).await?;
     let mounts = mounts::mounts(setting, &environment, &mut expander).await?;
     let mut expand = |words: &Option<Vec<String>>| -> Result<Vec<String>, SpecError> {
@@ -92,8 +96,12 @@ pub(crate) async fn config(setting: &Setting<'_>) -> Result<pb::ContainerConfig,
             .collect(),
         mounts,
         labels,
-        annotations: [(HASH.to_owned(), hash(member)), (RESTART_COUNT.to_owned(), attempt.to_string())]
-            .into(),
+        annotations: [
+            (HASH.to_owned(), hash(member)),
+            (RESTART_COUNT.to_owned(), attempt.to_string()),
+            (GRACE_PERIOD.to_owned(), super::grace_period(pod).to_string()),
+        ]
+        .into(),
         log_path: log_file(&spec.name, attempt),
         stdin: spec.stdin == Some(true),
         stdin_once: spec.stdin_once == Some(true),

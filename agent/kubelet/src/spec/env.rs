@@ -10,7 +10,7 @@ use skiff_kube::{Object, downward};
 use skiff_volumes::{Sources, Volume};
 
 use super::container::Setting;
-use super::expand::Expander;
+use super::expand::{Expander, VARIABLE_BYTES};
 use super::{SpecError, env_file};
 use crate::job::blocking;
 use crate::pods::is_static;
@@ -29,11 +29,15 @@ pub(super) async fn environment(
     if !is_static(pod) {
         context.services.wait_for_sync(SERVICES_WAIT).await.map_err(|_| SpecError::Services)?;
     }
-    let mut variables = service_variables(pod, &context.services.list());
+    let mut variables = Environment::new();
+    for (name, value) in linked(pod, &context.services.list()) {
+        expander.spend(name.len() + value.len() + VARIABLE_BYTES)?;
+        variables.insert(name, value);
+    }
     for source in member.spec.env_from.iter().flatten() {
         for (key, value) in all_of(setting, source).await? {
             let name = format!("{}{key}", source.prefix.as_deref().unwrap_or_default());
-            expander.spend(name.len() + value.len())?;
+            expander.spend(name.len() + value.len() + VARIABLE_BYTES)?;
             variables.insert(name, value);
         }
     }
@@ -127,22 +131,25 @@ async fn value_of(setting: &Setting<'_>, source: &EnvVarSource) -> Result<Option
 
 /// Those of the pod's namespace unless it says no, and always that of the API server.
 pub fn service_variables(pod: &Pod, services: &[Arc<Service>]) -> BTreeMap<String, String> {
+    linked(pod, services).collect()
+}
+
+fn linked(pod: &Pod, services: &[Arc<Service>]) -> impl Iterator<Item = (String, String)> {
     let links = spec(pod).enable_service_links != Some(false);
     let api =
         services.iter().filter(|service| service.namespace() == "default" && service.name() == "kubernetes");
-    let near = services.iter().filter(|service| links && service.namespace() == pod.namespace());
-    api.chain(near).flat_map(|service| variables_of(service)).collect()
+    let near = services.iter().filter(move |service| links && service.namespace() == pod.namespace());
+    api.chain(near).filter_map(|service| variables_of(service)).flatten()
 }
 
-fn variables_of(service: &Service) -> Vec<(String, String)> {
-    let Some(spec) = &service.spec else { return Vec::new() };
-    let Some(ip) = spec.cluster_ip.as_deref().filter(|ip| !matches!(*ip, "" | "None")) else {
-        return Vec::new();
-    };
+/// One port at a time, so that a limit ends the work.
+fn variables_of(service: &Service) -> Option<impl Iterator<Item = (String, String)>> {
+    let spec = service.spec.as_ref()?;
+    let ip = spec.cluster_ip.as_deref().filter(|ip| !matches!(*ip, "" | "None"))?;
     let upper = |name: &str| name.replace('-', "_").to_uppercase();
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
-    let mut variables = vec![("SERVICE_HOST".to_owned(), ip.to_owned())];
-    for (at, port) in spec.ports.iter().flatten().enumerate() {
+    let of_ports = spec.ports.iter().flatten().enumerate().flat_map(move |(at, port)| {
+        let mut variables = Vec::new();
         let (number, protocol) = (port.port.to_string(), port.protocol.as_deref().unwrap_or("TCP"));
         let url = format!("{}://{host}:{number}", protocol.to_lowercase());
         if at == 0 {
@@ -158,11 +165,11 @@ fn variables_of(service: &Service) -> Vec<(String, String)> {
             ("_ADDR", ip.to_owned()),
         ];
         variables.extend(link.map(|(suffix, value)| (format!("PORT_{number}_{protocol}{suffix}"), value)));
-    }
-    variables
-        .into_iter()
-        .map(|(suffix, value)| (format!("{}_{suffix}", upper(service.name())), value))
-        .collect()
+        variables
+    });
+    let all = [("SERVICE_HOST".to_owned(), ip.to_owned())].into_iter().chain(of_ports);
+    let prefix = upper(service.name());
+    Some(all.map(move |(suffix, value)| (format!("{prefix}_{suffix}"), value)))
 }
 
 #[cfg(test)]

@@ -1,25 +1,42 @@
 //! References to variables: `$(NAME)`. Upstream: `third_party/forked/golang/expansion`.
 
+use std::cell::LazyCell;
+use std::collections::HashMap;
+
 use skiff_kube::core::Container;
 
 use super::SpecError;
 
 /// What all of a container's variables and arguments may come to. Each may double the one before.
-pub(super) const MAX_BYTES: usize = 8 << 20;
+const MAX_BYTES: usize = 8 << 20;
+/// The same for a pod, whose containers have equal shares. The runtime keeps it all in memory.
+const MAX_POD_BYTES: usize = 32 << 20;
+/// What a probe's command may come to, and what all pods may expand at the same time.
+const SMALL_BYTES: usize = 128 << 10;
+/// What a variable costs beside its text.
+pub(super) const VARIABLE_BYTES: usize = 32;
 
 /// Expands texts within one limit.
-pub(super) struct Expander {
+pub(crate) struct Expander {
+    limit: usize,
     left: usize,
 }
 
 impl Expander {
-    pub(super) fn new() -> Expander {
-        Expander { left: MAX_BYTES }
+    /// With a limit that nearly all containers are within.
+    pub(crate) fn new() -> Expander {
+        Expander { limit: SMALL_BYTES, left: SMALL_BYTES }
+    }
+
+    /// With the limit of each container in a pod of so many.
+    pub(crate) fn large(containers: usize) -> Expander {
+        let limit = (MAX_POD_BYTES / containers.max(1)).min(MAX_BYTES);
+        Expander { limit, left: limit }
     }
 
     /// Counts bytes against the limit.
     pub(super) fn spend(&mut self, bytes: usize) -> Result<(), SpecError> {
-        self.left = self.left.checked_sub(bytes).ok_or(SpecError::TooLarge)?;
+        self.left = self.left.checked_sub(bytes).ok_or(SpecError::TooLarge(self.limit))?;
         Ok(())
     }
 
@@ -52,14 +69,13 @@ impl Expander {
 
 /// Expands the command of a probe, which knows only the variables that have a literal value.
 pub(crate) fn expand_static(container: &Container, command: &[String]) -> Result<Vec<String>, SpecError> {
-    let lookup = |name: &str| {
-        container
-            .env
-            .iter()
-            .flatten()
-            .rfind(|variable| variable.name == name)
-            .map(|variable| variable.value.as_deref().unwrap_or_default())
-    };
+    let literals = LazyCell::new(|| {
+        let variables = container.env.iter().flatten();
+        variables
+            .map(|v| (v.name.as_str(), v.value.as_deref().unwrap_or_default()))
+            .collect::<HashMap<_, _>>()
+    });
+    let lookup = |name: &str| literals.get(name).copied();
     let mut expander = Expander::new();
     command.iter().map(|word| expander.expand(word, lookup)).collect()
 }
@@ -90,9 +106,9 @@ mod tests {
 
     #[test]
     fn doubling_ends_at_the_limit() {
-        let (mut expander, mut value) = (Expander::new(), "x".to_owned());
+        let (mut expander, mut value) = (Expander::large(1), "x".to_owned());
         let doubled = (0..64)
             .try_for_each(|_| expander.expand("$(V)$(V)", |_| Some(&value)).map(|longer| value = longer));
-        assert!(matches!(doubled, Err(SpecError::TooLarge)) && value.len() <= MAX_BYTES);
+        assert!(matches!(doubled, Err(SpecError::TooLarge(MAX_BYTES))) && value.len() <= MAX_BYTES);
     }
 }

@@ -4,7 +4,7 @@ pub(crate) mod container;
 mod dns;
 pub(crate) mod env;
 mod env_file;
-mod expand;
+pub(crate) mod expand;
 mod hosts;
 mod mounts;
 pub(crate) mod resources;
@@ -24,7 +24,7 @@ use skiff_kube::pod::{is_sidecar, spec};
 pub(crate) use expand::expand_static;
 
 /// The seconds that a pod has to stop where it does not say.
-const DEFAULT_GRACE: i64 = 30;
+pub(crate) const DEFAULT_GRACE: i64 = 30;
 
 /// One of a pod's containers, of whatever kind.
 #[derive(Clone, Debug)]
@@ -134,8 +134,8 @@ pub(crate) enum SpecError {
     Services,
     #[error(transparent)]
     Downward(#[from] DownwardError),
-    #[error("the environment and arguments expand to more than {} bytes", expand::MAX_BYTES)]
-    TooLarge,
+    #[error("the environment and arguments expand to more than {0} bytes")]
+    TooLarge(usize),
     #[error("couldn't parse env file {0:?}: {1}")]
     EnvFile(String, io::Error),
     #[error("environment variable key {0:?} not found in file {1:?}")]

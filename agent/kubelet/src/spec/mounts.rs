@@ -1,5 +1,6 @@
 //! What is mounted into a container. Upstream: `makeMounts` in `pkg/kubelet/kubelet_pods.go`.
 
+use std::collections::HashSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -170,11 +171,12 @@ async fn of_volume(
 
 /// The `volumeMounts` of a container's status; `made` are the mounts that the runtime reports.
 pub(crate) fn status_of_mounts(member: &Member<'_>, made: &[pb::Mount]) -> Option<Vec<VolumeMountStatus>> {
+    let recursive: HashSet<_> =
+        made.iter().filter(|made| made.recursive_read_only).map(|made| &made.container_path).collect();
     let statuses =
         member.spec.volume_mounts.as_ref().filter(|mounts| !mounts.is_empty())?.iter().map(|mount| {
             let read_only = mount.read_only.filter(|read_only| *read_only);
-            let recursive =
-                made.iter().any(|made| made.container_path == mount.mount_path && made.recursive_read_only);
+            let recursive = recursive.contains(&mount.mount_path);
             VolumeMountStatus {
                 name: mount.name.clone(),
                 mount_path: mount.mount_path.clone(),

@@ -13,6 +13,7 @@ use super::{Member, Role};
 use crate::Config;
 use crate::context::Context;
 use crate::eviction::is_critical;
+use crate::node::Machine;
 
 /// The period of CPU quotas, in microseconds.
 const CPU_PERIOD: i64 = 100_000;
@@ -125,17 +126,32 @@ pub(crate) fn of_container(context: &Context, pod: &Pod, member: &Member<'_>) ->
         limit: asked.get(size).map_or(0, |bytes| bytes.unsigned_abs()),
     });
     linux.hugepage_limits = limits.collect();
-    // No container swaps, and on v2 the OOM killer takes a container as a whole.
     if context.cgroups.has_swap_accounting() {
-        linux.memory_swap_limit_in_bytes = linux.memory_limit_in_bytes;
-    }
-    if context.cgroups.is_v2() {
-        linux.unified.insert("memory.oom.group".to_owned(), "1".to_owned());
-        if context.cgroups.has_swap_accounting() {
-            linux.unified.insert("memory.swap.max".to_owned(), "0".to_owned());
+        let swap = if context.config.limited_swap { swap_share(pod, member, &context.machine) } else { 0 };
+        if linux.memory_limit_in_bytes > 0 {
+            linux.memory_swap_limit_in_bytes = linux.memory_limit_in_bytes.saturating_add(swap);
+        }
+        if context.cgroups.is_v2() {
+            linux.unified.insert("memory.swap.max".to_owned(), swap.to_string());
         }
     }
+    // The OOM killer takes a container as a whole.
+    if context.cgroups.is_v2() && !context.config.single_process_oom_kill {
+        linux.unified.insert("memory.oom.group".to_owned(), "1".to_owned());
+    }
     linux
+}
+
+/// LimitedSwap: a container that may exceed its request gets the share of the swap that it requests of the memory.
+fn swap_share(pod: &Pod, member: &Member<'_>, machine: &Machine) -> i64 {
+    let own = member.spec.resources.as_ref();
+    let requested = request(own, "memory").filter(|bytes| Some(*bytes) != limit(own, "memory"));
+    match requested.filter(|bytes| *bytes <= machine.memory_bytes) {
+        Some(bytes) if qos(pod) == Qos::Burstable && !is_critical(pod) => {
+            (i128::from(bytes) * i128::from(machine.swap_bytes) / i128::from(machine.memory_bytes)) as i64
+        }
+        _ => 0,
+    }
 }
 
 /// The less of the node's memory a container requests, the sooner the OOM killer takes it.
@@ -182,6 +198,23 @@ mod tests {
         assert_eq!(limits(json!([both, both])), (Some(512), Some(100_000), Some(128 << 20)));
         assert_eq!(limits(json!([both, memory_alone])), (Some(512), None, Some(96 << 20)));
         assert_eq!(limits(json!([{"name": "c"}])), (Some(2), None, None));
+    }
+
+    #[test]
+    fn only_a_container_that_can_burst_and_is_not_critical_swaps() {
+        let machine = Machine { memory_bytes: 64 << 30, swap_bytes: 16 << 30, ..Machine::default() };
+        for (request, limit, priority, expected) in [
+            ("4Gi", "8Gi", 0, 1 << 30),
+            ("4Gi", "0", 0, 1 << 30),
+            ("4Gi", "4Gi", 0, 0),
+            ("0", "0", 0, 0),
+            ("65Gi", "0", 0, 0),
+            ("4Gi", "8Gi", 2_000_000_000, 0),
+        ] {
+            let container = container(json!({"memory": request}), json!({"memory": limit}));
+            let pod = pod(json!({"priority": priority, "containers": [container]}));
+            assert_eq!(swap_share(&pod, &members(&pod)[0], &machine), expected, "{request} {limit}");
+        }
     }
 
     #[test]

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use skiff_cri::{labels, pb};
 use skiff_kube::api::node::v1::RuntimeClass;
 use skiff_kube::core::{ContainerPort, Pod};
-use skiff_kube::pod::{containers, spec};
+use skiff_kube::pod::spec;
 use skiff_kube::{Api, Object};
 
 use super::{SpecError, dns, hosts, is_host_network, resources, security};
-use crate::admission::sysctl;
+use crate::admission::{host_ports, sysctl};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::logs;
@@ -80,10 +80,7 @@ pub(crate) async fn config(
         hostname: if host_network { String::new() } else { hosts::hostname(pod, &config.cluster_domain)? },
         log_directory: logs::pod_dir(config, pod).to_string_lossy().into_owned(),
         dns_config: Some(dns),
-        port_mappings: containers(pod)
-            .flat_map(|container| container.ports.iter().flatten())
-            .map(port_mapping)
-            .collect(),
+        port_mappings: host_ports(pod).map(port_mapping).collect(),
         labels: pod.metadata.labels.clone().into_iter().flatten().chain(identity(pod)).collect(),
         annotations: pod.metadata.annotations.clone().unwrap_or_default(),
         linux: Some(pb::LinuxPodSandboxConfig {

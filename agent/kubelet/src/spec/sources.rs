@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use skiff_kube::api::authentication::v1::{
     BoundObjectReference, TokenRequest, TokenRequestSpec, TokenRequestStatus,
 };
-use skiff_kube::core::{ConfigMap, Secret};
+use skiff_kube::core::{ConfigMap, Container, Secret};
 use skiff_kube::object_cache::{ObjectCache, Subscription};
 use skiff_kube::pod::spec;
 use skiff_kube::{Api, Backoff, Error, Object, ObjectKey};
@@ -23,6 +23,31 @@ use crate::pods::PodHandle;
 /// The node authorizer may learn of a pod a moment after the node: a 403 is tried again so often.
 const FORBIDDEN_RETRIES: usize = 6;
 const FORBIDDEN_RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
+
+/// An object that a pod refers to, by its name.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Source<'a> {
+    ConfigMap(&'a str),
+    Secret(&'a str),
+}
+
+/// What a container's variables come from.
+pub(crate) fn of_environment(container: &Container) -> impl Iterator<Item = Source<'_>> {
+    let whole = container.env_from.iter().flatten().map(|from| {
+        [
+            from.config_map_ref.as_ref().map(|map| Source::ConfigMap(&map.name)),
+            from.secret_ref.as_ref().map(|secret| Source::Secret(&secret.name)),
+        ]
+    });
+    let keys =
+        container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()).map(|from| {
+            [
+                from.config_map_key_ref.as_ref().map(|map| Source::ConfigMap(&map.name)),
+                from.secret_key_ref.as_ref().map(|secret| Source::Secret(&secret.name)),
+            ]
+        });
+    whole.chain(keys).flatten().flatten()
+}
 
 /// Whatever is read through it is watched from then on, and wakes the pod's worker when it changes.
 pub(crate) struct PodSources {
@@ -39,27 +64,12 @@ impl PodSources {
 
     /// Watches what the variables of containers come from.
     pub(crate) fn watch_environment(&self, members: &[Member<'_>]) {
-        for Member { spec, .. } in members {
-            let whole = spec.env_from.iter().flatten().map(|from| {
-                (
-                    from.config_map_ref.as_ref().map(|map| &map.name),
-                    from.secret_ref.as_ref().map(|secret| &secret.name),
-                )
-            });
-            let keys =
-                spec.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()).map(|from| {
-                    (
-                        from.config_map_key_ref.as_ref().map(|map| &map.name),
-                        from.secret_key_ref.as_ref().map(|secret| &secret.name),
-                    )
-                });
-            for (config_map, secret) in whole.chain(keys) {
-                if let Some(name) = config_map {
-                    self.subscription(&self.config_maps, &self.context.config_maps, name);
+        for source in members.iter().flat_map(|member| of_environment(&member.spec)) {
+            match source {
+                Source::ConfigMap(name) => {
+                    drop(self.subscription(&self.config_maps, &self.context.config_maps, name))
                 }
-                if let Some(name) = secret {
-                    self.subscription(&self.secrets, &self.context.secrets, name);
-                }
+                Source::Secret(name) => drop(self.subscription(&self.secrets, &self.context.secrets, name)),
             }
         }
     }

@@ -1,11 +1,16 @@
 //! A pod's conditions. Upstream: `pkg/kubelet/status/generate.go`.
 
+use std::collections::HashMap;
+
 use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::now;
 use skiff_kube::pod::spec;
 
 use crate::admission::ResizePending;
 use crate::spec::{Member, Role};
+
+/// A message names no more readiness gates than these.
+const MAX_NAMED_GATES: usize = 32;
 
 /// Whether the kubelet alone writes, and removes, conditions of a type.
 pub(crate) fn owns_condition(kind: &str) -> bool {
@@ -29,7 +34,7 @@ pub(super) struct Facts<'a> {
     pub(super) resize_pending: Option<&'a ResizePending>,
     /// There while a resize is in progress, with its error.
     pub(super) resizing: Option<Option<&'a str>>,
-    /// The message of an eviction under node pressure.
+    /// The message of an eviction under node pressure, or of a node shutdown.
     pub(super) evicted: Option<&'a str>,
 }
 
@@ -46,10 +51,11 @@ pub(super) fn of(
     facts: &Facts<'_>,
     before: Option<&PodStatus>,
 ) -> Vec<PodCondition> {
+    let statuses = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let statuses: HashMap<_, _> = statuses.map(|status| (status.name.as_str(), status)).collect();
     let lacking = |holds: fn(Role, &ContainerStatus) -> bool| {
-        let statuses = || status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
         let lacks = |member: &&Member<'_>| {
-            statuses().any(|status| status.name == member.name() && !holds(member.role, status))
+            statuses.get(member.name()).is_some_and(|status| !holds(member.role, status))
         };
         members.iter().filter(lacks).map(Member::name).collect::<Vec<_>>().join(" ")
     };
@@ -113,9 +119,12 @@ fn condition<'a>(status: Option<&'a PodStatus>, kind: &str) -> Option<&'a PodCon
 }
 
 fn readiness_gates(pod: &Pod) -> Verdict {
+    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let statuses: HashMap<_, _> =
+        conditions.rev().map(|found| (&found.type_, found.status.as_str())).collect();
     let closed = spec(pod).readiness_gates.iter().flatten().filter_map(|gate| {
         let gate = &gate.condition_type;
-        match condition(pod.status.as_ref(), gate).map(|condition| condition.status.as_str()) {
+        match statuses.get(gate).copied() {
             Some("True") => None,
             Some(status) => {
                 Some(format!("the status of pod readiness gate {gate:?} is not \"True\", but {status}"))
@@ -123,7 +132,7 @@ fn readiness_gates(pod: &Pod) -> Verdict {
             None => Some(format!("corresponding condition of pod readiness gate {gate:?} does not exist.")),
         }
     });
-    let closed: Vec<_> = closed.collect();
+    let closed: Vec<_> = closed.take(MAX_NAMED_GATES).collect();
     if closed.is_empty() { HOLDS } else { (false, "ReadinessGatesNotReady", closed.join(", ")) }
 }
 

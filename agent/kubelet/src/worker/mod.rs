@@ -31,6 +31,7 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use conditions::owns_condition;
 
+use crate::admission::limits;
 use crate::context::Context;
 use crate::images::Pulls;
 use crate::job::Job;
@@ -170,7 +171,7 @@ impl Worker {
     fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> Worker {
         let status = handle.state().status.clone().unwrap_or_default();
         Worker {
-            view: View::remembering(&status),
+            view: View { interrupted: context.interrupted.clone(), ..View::remembering(&status) },
             sources: PodSources::new(context.clone(), handle.clone()),
             volumes: PodVolumes::new(context.config.pod_dir(&handle.uid)),
             volume_manager: VolumeManager::new(context.clone(), handle.clone()),
@@ -276,6 +277,18 @@ impl Worker {
         self.stop_marked(pod, members, lost_sandbox);
         self.prune(pod).await;
         if lost_sandbox && pod.annotation(skiff_kube::checkpoint::AWAITS_SERVER).is_some() {
+            return false;
+        }
+        // Ephemeral containers and metadata can be added after admission. What runs goes on.
+        if let Err(exceeded) = limits::check(pod) {
+            self.context.recorder.warning(
+                &pod.reference(),
+                limits::REASON,
+                format!("No container starts: {exceeded}"),
+            );
+            if self.view.is_running() {
+                self.sync_volumes(pod).await;
+            }
             return false;
         }
         if !self.prepare(pod, members).await {

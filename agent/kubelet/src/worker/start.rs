@@ -9,6 +9,7 @@ use skiff_cri::pb;
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 use skiff_volumes::Volume;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
 use super::supervise::age;
@@ -19,11 +20,11 @@ use crate::job::{Job, blocking};
 use crate::logs;
 use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
+use crate::spec::expand::Expander;
 use crate::spec::{Member, Role, SpecError, describe};
 
 /// The first restart is at once, the second after this long; then the delay doubles.
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);
-const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// A container that has run for this long is restarted at once again.
 const BACKOFF_RESET: Duration = Duration::from_secs(600);
 /// A configuration that cannot be made is tried again when a source changes, and this often.
@@ -47,9 +48,20 @@ impl Starts {
         if lasted >= BACKOFF_RESET { Duration::ZERO } else { self.backoff }
     }
 
-    fn restarted(&mut self, after: Duration) {
-        self.backoff = (after * 2).clamp(FIRST_BACKOFF, MAX_BACKOFF);
+    fn restarted(&mut self, after: Duration, max: Duration) {
+        self.backoff = (after * 2).clamp(FIRST_BACKOFF.min(max), max);
     }
+}
+
+/// What the containers that start in one sync share. Each part is as large as the pod, and is made when first needed.
+#[derive(Default)]
+struct Batch {
+    /// How many containers the pod has.
+    containers: usize,
+    /// With the runtime handler.
+    sandbox: Option<(pb::PodSandboxConfig, String)>,
+    /// The pod with its addresses in its status.
+    addressed: Option<Pod>,
 }
 
 impl Worker {
@@ -68,12 +80,13 @@ impl Worker {
             return false;
         }
         let known = self.view.instances.len();
+        let mut batch = Batch { containers: members.len(), ..Batch::default() };
         for member in due {
             // `kubectl debug` must get into a pod whose hook hangs.
             if self.post_start.is_some() && member.role != Role::Ephemeral {
                 continue;
             }
-            let blocked = self.start(pod, member).await.err();
+            let blocked = self.start(pod, member, &mut batch).await.err();
             let starts = self.starts.entry(member.name().to_owned()).or_default();
             let Some(Blocked { waiting, retry }) = blocked else {
                 (starts.waiting, starts.pace) = (None, Pace::default());
@@ -117,9 +130,9 @@ impl Worker {
         Err(Blocked::waiting("CrashLoopBackOff", message).retry_in(left))
     }
 
-    async fn start(&mut self, pod: &Pod, member: &Member<'_>) -> Result<(), Blocked> {
+    async fn start(&mut self, pod: &Pod, member: &Member<'_>, batch: &mut Batch) -> Result<(), Blocked> {
         let backoff = self.check_backoff(pod, member)?;
-        let (request, devices) = self.request(pod, member).await?;
+        let (request, devices, permit) = self.request(pod, member, batch).await?;
         let (context, reference, name) = (self.context.clone(), member.reference(pod), member.name());
         let config = request.config.as_ref();
         let (metadata, log_file) =
@@ -129,6 +142,7 @@ impl Worker {
             Ok(id) => id,
             Err(error) => return Err(self.runtime_refused(pod, member, "CreateContainerError", &error)),
         };
+        drop(permit);
         context.recorder.normal(&reference, "Created", "Container created");
         self.pulls.retain(|container, _| container != name);
 
@@ -142,7 +156,10 @@ impl Worker {
             ..Instance::default()
         });
         if let Some(backoff) = backoff {
-            self.starts.entry(name.to_owned()).or_default().restarted(backoff);
+            self.starts
+                .entry(name.to_owned())
+                .or_default()
+                .restarted(backoff, context.config.max_container_restart_period);
         }
         if let Err(error) = context.cri.start_container(&id).await {
             // Whether it runs after all, the runtime says at the next sync. No hook is waited for then.
@@ -206,13 +223,16 @@ impl Worker {
         &mut self,
         pod: &Pod,
         member: &Member<'_>,
-    ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>), Blocked> {
+        batch: &mut Batch,
+    ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>, Option<OwnedSemaphorePermit>), Blocked> {
         let newest = self.view.sandboxes.first().ok_or_else(Blocked::default)?;
         let (pod_sandbox_id, attempt) = (newest.id.clone(), newest.attempt);
-        let (sandbox, handler) = match self.sandbox_config(pod, attempt).await {
-            Ok(made) => made,
-            Err(error) => return Err(self.misconfigured(pod, member, &error)),
+        let made = match batch.sandbox.take() {
+            Some(made) => Ok(made),
+            None => self.sandbox_config(pod, attempt).await,
         };
+        let (sandbox, handler) =
+            &*batch.sandbox.insert(made.map_err(|error| self.misconfigured(pod, member, &error))?);
         let (name, reference) = (member.name(), &member.reference(pod));
         let (image, policy) = (member.image(), member.spec.image_pull_policy.as_deref());
         let wanted = Wanted {
@@ -221,8 +241,8 @@ impl Worker {
             image,
             policy,
             reference,
-            sandbox: &sandbox,
-            handler: &handler,
+            sandbox,
+            handler,
             sources: &self.sources,
         };
         let mut volume_images = HashMap::new();
@@ -241,8 +261,11 @@ impl Worker {
         }
         let image = self.pulls.ensure(&wanted).await?;
 
-        let addressed =
-            Pod { metadata: pod.metadata.clone(), spec: pod.spec.clone(), status: Some(self.addresses(pod)) };
+        let addressed = batch.addressed.get_or_insert_with(|| Pod {
+            metadata: pod.metadata.clone(),
+            spec: pod.spec.clone(),
+            status: Some(self.addresses(pod)),
+        });
         let attempt = self.view.latest(name).map_or(0, |run| run.attempt().saturating_add(1));
         let target = member.target.as_deref().filter(|target| !target.is_empty());
         let target =
@@ -254,10 +277,10 @@ impl Worker {
             };
         let setting = Setting {
             context: &self.context,
-            pod: &addressed,
+            pod: addressed,
             member,
-            sandbox: &sandbox,
-            handler: &handler,
+            sandbox,
+            handler,
             sources: &self.sources,
             volumes: &self.volumes,
             volume_manager: &self.volume_manager,
@@ -266,16 +289,23 @@ impl Worker {
             attempt,
             target,
         };
+        let (mut permit, containers) = (None, batch.containers);
         let config = async {
-            let config = container::config(&setting).await?;
+            let mut config = container::config(&setting, Expander::new()).await;
+            // A small pod can expand to megabytes, and after a reboot all pods start at once.
+            if matches!(config, Err(SpecError::TooLarge(_))) {
+                permit = self.context.large_environment.clone().acquire_owned().await.ok();
+                config = container::config(&setting, Expander::large(containers)).await;
+            }
+            let config = config?;
             let dir = Path::new(&sandbox.log_directory).join(name);
             blocking(move || fs::create_dir_all(&dir).map_err(|error| SpecError::File(dir, error))).await?;
             Ok((config, container::devices(&setting)?))
         };
         let (config, devices) = config.await.map_err(|error| self.misconfigured(pod, member, &error))?;
         tracing::debug!(pod = %pod.key(), container = name, attempt, "creating a container");
-        let (config, sandbox_config) = (Some(config), Some(sandbox));
-        Ok((pb::CreateContainerRequest { pod_sandbox_id, config, sandbox_config }, devices))
+        let (config, sandbox_config) = (Some(config), Some(sandbox.clone()));
+        Ok((pb::CreateContainerRequest { pod_sandbox_id, config, sandbox_config }, devices, permit))
     }
 }
 
@@ -296,9 +326,11 @@ mod tests {
         let mut starts = Starts::default();
         let waited = [1, 1, 1, 1, 1, 1, 1, 599, 600, 1].map(|lasted| {
             let backoff = starts.backoff_after(Duration::from_secs(lasted));
-            starts.restarted(backoff);
+            starts.restarted(backoff, Duration::from_secs(300));
             backoff.as_secs()
         });
         assert_eq!(waited, [0, 10, 20, 40, 80, 160, 300, 300, 0, 10]);
+        starts.restarted(Duration::ZERO, Duration::from_secs(3));
+        assert_eq!(starts.backoff.as_secs(), 3);
     }
 }

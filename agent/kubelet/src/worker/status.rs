@@ -117,7 +117,7 @@ impl Worker {
             resizing: (self.ending.is_none() && self.is_resizing(pod, members))
                 .then_some(self.resize.error.as_deref()),
             evicted: kill
-                .filter(|kill| kill.cause == KillCause::NodePressure)
+                .filter(|kill| matches!(kill.cause, KillCause::NodePressure | KillCause::NodeShutdown))
                 .map(|kill| kill.message.as_str()),
         };
         status.conditions = Some(conditions::of(pod, members, &status, &facts, state.status.as_deref()));

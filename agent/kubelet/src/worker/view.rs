@@ -1,6 +1,8 @@
 //! A pod as the runtime has it. Upstream: `kubecontainer.PodStatus`.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use skiff_cri::Cri;
 use skiff_cri::pb::{self, ContainerState, PodSandboxState};
@@ -26,6 +28,8 @@ pub(super) struct View {
     pub(super) ips: Vec<String>,
     /// Whether the runtime has been read.
     pub(super) is_known: bool,
+    /// The ids of the containers that a shutdown has stopped.
+    pub(super) interrupted: Arc<HashSet<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -221,7 +225,14 @@ impl View {
     ) {
         self.instances.retain(|instance| !instance.is_unstarted() || exists(instance.id()));
         self.instances.iter_mut().filter(|instance| !exists(instance.id())).for_each(Instance::lose);
-        for (status, sandbox) in changed {
+        for (mut status, sandbox) in changed {
+            // As the runtime reports a container that was running when the power failed.
+            if status.state() == ContainerState::ContainerExited
+                && status.exit_code == 0
+                && self.interrupted.contains(&status.id)
+            {
+                (status.exit_code, status.reason) = (255, "Unknown".to_owned());
+            }
             match self.by_id(&status.id) {
                 Some(known) => (known.status, known.sandbox) = (status, Some(sandbox)),
                 None => {

@@ -37,10 +37,12 @@ pub(super) fn ingress(offers: &[&Offer], families: &[String]) -> Vec<LoadBalance
         addresses.extend(offers.iter().flat_map(|offer| &offer.internal));
     }
     let of_family = |is_v6: bool| addresses.iter().filter(move |address| address.is_ipv6() == is_v6);
-    // Under VIP, proxies would short-circuit what is sent to the address of another node.
+    // Under VIP, proxies short-circuit what is sent to the address. Another node's own needs none of that, but a
+    // router may not reflect its public one.
+    let internal: BTreeSet<&IpAddr> = offers.iter().flat_map(|offer| &offer.internal).collect();
     let entry = |address: &IpAddr| LoadBalancerIngress {
         ip: Some(address.to_string()),
-        ip_mode: Some("Proxy".to_owned()),
+        ip_mode: Some(if internal.contains(address) { "Proxy" } else { "VIP" }.to_owned()),
         ..LoadBalancerIngress::default()
     };
     families.iter().flat_map(|family| of_family(family == "IPv6")).map(entry).collect()
@@ -68,5 +70,7 @@ mod tests {
         assert_eq!(listed(&[&a, &b], "IPv6 IPv4"), "fd00::9 fd00::a 10.0.0.9 10.0.0.10");
         assert_eq!(listed(&[&a, &c, &d], "IPv4 IPv6"), "192.0.2.1");
         assert_eq!(listed(&[], "IPv4"), "");
+        let mode = |offer: &Offer| ingress(&[offer], &["IPv4".to_owned()]).remove(0).ip_mode.unwrap();
+        assert_eq!([&a, &c, &offer("192.0.2.1", "192.0.2.1")].map(mode), ["Proxy", "VIP", "Proxy"]);
     }
 }

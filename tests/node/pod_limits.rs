@@ -1,0 +1,36 @@
+//! Pods whose lists would multiply the kubelet's work.
+
+use serde_json::{Value, json};
+use skiff_testbed::{BUSYBOX, text};
+
+use crate::shared::{assert_contains, scenario};
+
+#[test]
+fn a_pod_beyond_a_limit_fails_alone_and_names_it() {
+    let ns = scenario("pod-limits");
+    let containers =
+        |count| (0..count).map(|n| json!({"name": format!("c{n}"), "image": BUSYBOX})).collect::<Value>();
+    let message = "257 containers exceed the limit of 256";
+    ns.create_pod("many", &json!({"containers": containers(257)}).to_string());
+    ns.wait_event("many", "PodLimitExceeded", message);
+    assert_contains(text(&ns.wait_ended("many")["status"]["message"]), message);
+
+    ns.create_object("ConfigMap", "large", &json!({"data": {"V": "x".repeat(100_000)}}).to_string());
+    let repeated = |count| {
+        let from: Value = (0..count)
+            .map(|n| json!({"prefix": format!("P{n}"), "configMapRef": {"name": "large"}}))
+            .collect();
+        json!({"containers": [{"envFrom": from}]}).to_string()
+    };
+    ns.create_pod("too-large", &repeated(100));
+    assert_contains(&ns.wait_reason("too-large", "CreateContainerConfigError"), "more than 8388608 bytes");
+    ns.run_pod("large", &repeated(3));
+
+    ns.patch(
+        "pods/large/ephemeralcontainers",
+        &json!({"spec": {"ephemeralContainers": containers(256)}}).to_string(),
+    );
+    ns.wait_event("large", "PodLimitExceeded", message);
+    assert_eq!(ns.exec("large -c main", "echo ${#P2V}").trim(), "100000");
+    ns.delete_pod("large");
+}
