@@ -104,7 +104,7 @@ const OWN: &[Flag] = &[
     snapshots::S3_CONFIG_SECRET,
 
     on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted, as are those of a file or directory of any listed name in server/manifests. coredns is the cluster DNS of either provider; runtimes is not shipped. Must match on all servers."),
-    on(Components, "disable-cloud-controller", Bool, "false", "Changes nothing: there is no cloud controller manager, and the service load balancer keeps running, as in K3s. Must match on all servers."),
+    on(Components, "disable-cloud-controller", Bool, "false", "Leave the Nodes' providerID and instance type to an external cloud provider. The service load balancer keeps running. Must match on all servers."),
     on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy; nodes remove its rules at their next start. Must match on all servers."),
     on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies; nodes remove their rules at their next start. Must match on all servers."),
     on(Components, "disable-helm-controller", Bool, "false", "Disable the Helm controller; installed releases stay. Must match on all servers."),

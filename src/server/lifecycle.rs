@@ -208,9 +208,9 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
     let ending = async {
         stop_ports.send_replace(true);
         early_node.stop().await;
-        // A removed server's node stops its pods.
-        let stops_pods = is_removed && config.agent.is_some();
-        let timeout = DRAIN_TIMEOUT + if stops_pods { PodShutdown::TIMEOUT } else { Duration::ZERO };
+        // The node stops its pods if the server was removed, or the host is going down.
+        let stops_pods = config.agent.is_some() && (is_removed || PodShutdown::host_is_stopping().await);
+        let timeout = DRAIN_TIMEOUT + if stops_pods { PodShutdown::HOST_TIMEOUT } else { Duration::ZERO };
         if tokio::time::timeout(timeout, process::join_all(&mut ports)).await.is_err() {
             tracing::warn!("timed out draining requests; closing the remaining connections");
             ports.shutdown().await;

@@ -56,11 +56,18 @@ impl ManagedRuntime {
         }
     }
 
-    /// Saves the checkpoint of `--node-autonomy`, and stops containerd, if it runs.
+    /// Saves the checkpoint of `--node-autonomy`, and stops containerd, if it runs. Pods are stopped only if the
+    /// host is going down.
     pub(crate) async fn stop(&self) {
         let autonomy = self.autonomy.lock().take();
         if let Some(autonomy) = autonomy {
             autonomy.flush().await;
+        }
+        let has_pods = self.pods.lock().is_some();
+        let pods =
+            if has_pods && PodShutdown::host_is_stopping().await { self.pods.lock().take() } else { None };
+        if let Some(pods) = pods {
+            pods.run_for_host().await;
         }
         let containerd = self.containerd.lock().take();
         if let Some(containerd) = containerd {

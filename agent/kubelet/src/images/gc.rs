@@ -13,6 +13,8 @@ use crate::job::blocking;
 
 /// How often images are collected while the disk stays above the high threshold.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// How often images are checked against `imageMaximumGCAge`.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(300);
 /// That too little could be freed is reported this often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -20,6 +22,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 pub(crate) struct Collector {
     collected: Option<Instant>,
     reported: Option<Instant>,
+    expired: Option<Instant>,
 }
 
 fn is_due(last: &mut Option<Instant>, interval: Duration) -> bool {
@@ -39,6 +42,13 @@ fn excess(disk: Level, high: u8, low: u8) -> Option<u64> {
 
 impl Collector {
     pub(crate) async fn collect_if_due(&mut self, context: &Context, disk: Level) {
+        if context
+            .config
+            .image_maximum_gc_age
+            .is_some_and(|age| is_due(&mut self.expired, age.min(EXPIRY_INTERVAL)))
+        {
+            remove_unused(context, 0).await;
+        }
         let Some(wanted) =
             excess(disk, context.config.image_gc_high_threshold, context.config.image_gc_low_threshold)
         else {
@@ -58,6 +68,7 @@ impl Collector {
 }
 
 /// Removes unused images, those unused for longest first, until so many bytes are freed; gives how many were.
+/// Those beyond `imageMaximumGCAge` are removed in any case.
 pub(crate) async fn remove_unused(context: &Context, wanted: u64) -> u64 {
     let images = match unused(context).await {
         Ok(images) => images,
@@ -69,13 +80,11 @@ pub(crate) async fn remove_unused(context: &Context, wanted: u64) -> u64 {
     let mut freed = 0_u64;
     for image in images {
         // Checked last: a pod may have asked for it meanwhile.
-        let young = context
-            .images
-            .last_used
-            .lock()
-            .get(&image.id)
-            .is_some_and(|at| at.elapsed() < context.config.minimum_image_ttl);
-        if freed >= wanted || young {
+        let used = context.images.last_used.lock().get(&image.id).copied();
+        let young = used.is_some_and(|at| at.elapsed() < context.config.minimum_image_ttl);
+        let age = used.unwrap_or(context.images.started).elapsed();
+        let expired = context.config.image_maximum_gc_age.is_some_and(|max| age > max);
+        if (freed >= wanted && !expired) || young {
             continue;
         }
         if let Err(error) = context.cri.remove_image(&image.id).await {

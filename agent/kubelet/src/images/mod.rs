@@ -23,6 +23,8 @@ pub(crate) struct Images {
     pulls: Semaphore,
     /// When each image, by its id, was last needed or seen in use.
     last_used: Mutex<HashMap<String, Instant>>,
+    /// The age of the other images counts from here.
+    started: Instant,
     /// The ids in the last list.
     listed: Mutex<Option<HashSet<String>>>,
 }
@@ -32,6 +34,7 @@ impl Images {
         Images {
             pulls: Semaphore::new(config.max_parallel_image_pulls),
             last_used: Mutex::default(),
+            started: Instant::now(),
             listed: Mutex::default(),
         }
     }
