@@ -133,10 +133,21 @@ impl<'a> ConfigFile<'a> {
         }
         if survey.has_custom_coredns && self.get("cluster-dns-provider") != Some("coredns") {
             self.notes.push(
-                "the built-in DNS does not read the ConfigMap coredns-custom: to keep it, set cluster-dns-provider to \
-                 coredns on every server"
+                "the built-in DNS reads the ConfigMap coredns-custom, and reports in an event what it cannot follow: for \
+                 that, set cluster-dns-provider to coredns on every server"
                     .to_owned(),
             );
+        }
+    }
+
+    /// Leaves the cluster's DNS address to the CoreDNS that a `.skip` file has kept, unless `--set` says otherwise.
+    pub(super) fn keep_coredns(&mut self) {
+        const PROVIDER: &str = "cluster-dns-provider";
+        if !self.k3s.is_agent && !self.k3s.settings.given(PROVIDER) {
+            self.set(PROVIDER, "coredns");
+            self.notes.push(format!(
+                "coredns.yaml.skip keeps your CoreDNS in charge: every server needs {PROVIDER}: coredns"
+            ));
         }
     }
 

@@ -19,6 +19,7 @@ use crate::server::config::secret;
 
 const CONFIG_FILE: &str = "/etc/rancher/k3s/config.yaml";
 const DATA_DIR: &str = "/var/lib/rancher/k3s";
+const BIN_DIR: &str = "/usr/local/bin";
 const UNIT_DIR: &str = "/etc/systemd/system";
 /// The last is the agent's in old versions of k3s-ansible.
 const UNITS: [&str; 3] = ["k3s.service", "k3s-agent.service", "k3s-node.service"];
@@ -37,6 +38,10 @@ pub(super) struct K3s {
     pub(super) data_dir: PathBuf,
     /// `/etc/rancher/k3s`.
     pub(super) config_dir: PathBuf,
+    /// The directory of its program.
+    pub(super) bin_dir: PathBuf,
+    /// Its systemd unit.
+    pub(super) unit: Option<PathBuf>,
     /// What is not carried over.
     pub(super) notes: Vec<String>,
 }
@@ -45,7 +50,7 @@ impl K3s {
     /// Reads the settings with K3s's precedence.
     pub(super) fn read(args: &TakeoverArgs) -> Result<K3s, String> {
         let unit = args.k3s_unit.clone().map_or_else(installed_unit, |path| Ok(Some(path)))?;
-        let Unit { mut arguments, environment } =
+        let Unit { program, mut arguments, environment } =
             unit.as_deref().map(Unit::read).transpose()?.unwrap_or_default();
         let from = args.from.as_deref().map(Path::new).filter(|path| path.is_dir());
         let is_agent = match arguments.iter().position(|word| word == "server" || word == "agent") {
@@ -90,7 +95,9 @@ impl K3s {
             .map_err(|error| format!("K3s's data directory: {error}"))?;
         let config_dir =
             files::folder_of(args.k3s_config.as_deref().unwrap_or(Path::new(CONFIG_FILE))).to_owned();
-        Ok(K3s { is_agent, table, settings, overrides, data_dir, config_dir, notes })
+        let bin_dir =
+            program.parent().filter(|dir| dir.is_absolute()).unwrap_or(Path::new(BIN_DIR)).to_owned();
+        Ok(K3s { is_agent, table, settings, overrides, data_dir, config_dir, bin_dir, unit, notes })
     }
 
     /// Where its datastore is.

@@ -2,10 +2,13 @@
 //!
 //! * `k3s`, `unit`: K3s's settings, from its config files and its systemd unit.
 //! * `config`: Skiff's config file.
-//! * `run`: the steps; `target`: the directory and files that they write.
+//! * `run`: the steps; `target`: the directory and files that they write; `notes`: what they announce.
+//! * `remove`: the later removal of K3s.
 
 mod config;
 mod k3s;
+mod notes;
+mod remove;
 mod run;
 mod target;
 mod unit;
@@ -30,6 +33,7 @@ Examples:
   skiff takeover                               On the first server, and on each agent.
   skiff takeover --server https://first:6443   On each further server.
   skiff takeover --from snapshot.zip --token-file token
+  skiff takeover --remove-k3s                  Later, once you will not go back to K3s.
 
 Copies K3s's objects, CAs, keys, tokens, settings and manifests into an empty data
 directory and a new config file. Kubeconfigs, tokens and node passwords stay valid.
@@ -74,6 +78,9 @@ struct TakeoverArgs {
     /// Directory for temporary copies of the data (default: in the data directory; in a dry run, the system's)
     #[arg(long, value_name = "DIR")]
     scratch_dir: Option<PathBuf>,
+    /// After a takeover, delete K3s's programs, unit, images, keys and datastore; volumes and snapshots stay
+    #[arg(long, conflicts_with_all = ["server", "settings_only", "datastore_endpoint"])]
+    remove_k3s: bool,
     /// Read and convert everything, but keep nothing
     #[arg(long)]
     dry_run: bool,

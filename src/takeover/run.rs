@@ -8,10 +8,10 @@ use skiff_store_tools::etcdutl::ScratchDir;
 use skiff_takeover::manifests::UserFiles;
 use skiff_takeover::{Cluster, Error, Report, is_empty};
 
-use super::TakeoverArgs;
 use super::config::ConfigFile;
 use super::k3s::{K3s, invalid};
 use super::target::Target;
+use super::{TakeoverArgs, notes, remove};
 use crate::agent::{self, PASSWORD_FILE, node};
 use crate::datastore::blocking;
 use crate::process;
@@ -32,6 +32,9 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
         );
     }
     Target::check_apart(&args, &k3s)?;
+    if args.remove_k3s {
+        return remove::run(&args, k3s);
+    }
     Target::check(&args)?;
     let source = (!joins).then(|| k3s.source(args.from.as_deref())).transpose()?;
     let work_dir = files::folder_of(&Layout::new(&args.data_dir).unfinished_takeover()).to_owned();
@@ -44,6 +47,9 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
 
     let mut config = ConfigFile::new(&k3s, &args, joins)?;
     let user_files = UserFiles::find(&k3s.data_dir).map_err(|error| error.to_string())?;
+    if user_files.skipped().contains("coredns") {
+        config.keep_coredns();
+    }
     let mut cluster = None;
     if let Some(source) = &source {
         let server = NewServer::new(&config.settings(&scratch)?).map_err(|problem| invalid(&problem))?;
@@ -90,6 +96,7 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
     );
     let mut notes =
         [&k3s.notes[..], &config.notes, server.as_ref().map_or(&[], NewServer::warnings)].concat();
+    notes.extend(notes::of(&k3s.data_dir, &user_files, cluster.as_ref().map(|cluster| &cluster.survey)));
     notes.sort();
     notes.dedup();
     notes.iter().for_each(|note| println!("Note: {note}"));

@@ -4,12 +4,13 @@
 //! last. While it exists no server starts there, so another attempt may discard what it finds.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
+use skiff_takeover::manifests::are_equal;
 
 use super::TakeoverArgs;
 use super::k3s::K3s;
@@ -146,20 +147,6 @@ impl Target {
 /// The file that a complete takeover leaves in a data directory.
 pub(crate) fn finished_marker(layout: &Layout) -> PathBuf {
     layout.unfinished_takeover().with_file_name("finished")
-}
-
-/// In pieces, since an image archive may be larger than the memory.
-fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
-    let (mut one, mut other) = (BufReader::new(File::open(one)?), BufReader::new(File::open(other)?));
-    loop {
-        let (left, right) = (one.fill_buf()?, other.fill_buf()?);
-        let length = left.len().min(right.len());
-        if length == 0 || left[..length] != right[..length] {
-            return Ok(left == right);
-        }
-        one.consume(length);
-        other.consume(length);
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use crate::cli::file;
 /// What a unit starts.
 #[derive(Debug, Default)]
 pub(super) struct Unit {
+    pub(super) program: PathBuf,
     /// The arguments after the program.
     pub(super) arguments: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
@@ -47,6 +48,7 @@ impl Unit {
             let variables = assignments(path)?.into_iter();
             unit.environment.extend(variables.map(|(name, value)| (name, unquoted(&value))));
         }
+        unit.program = unit.arguments[0].clone().into();
         unit.arguments = unit.arguments[1..].iter().flat_map(|word| unit.expand(word)).collect();
         Ok(unit)
     }

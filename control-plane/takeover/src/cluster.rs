@@ -171,9 +171,9 @@ impl Cluster {
             if object.is_none() && !name.starts_with("/registry/ranges/") {
                 report.undecodable.push(name.clone());
             }
-            if let Some(json) = object.and_then(|object| packaged::released(&object, &survey.load_balancers))
-            {
-                report.changed.push(name);
+            let released = object.as_ref().and_then(|object| packaged::released(object, survey));
+            report.changed.extend(released.is_some().then_some(name));
+            if let Some(json) = released.or_else(|| survey.charts.pinned(object.as_ref()?)) {
                 let value = decryption.user.encrypt(&kv.key, json).map_err(Error::convert)?.into();
                 return Ok(filler.version(&change(KeyValue { value, ..version.kv }))?);
             }

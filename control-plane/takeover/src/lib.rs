@@ -6,21 +6,25 @@
 //! * `object`, `survey`, `packaged`: what the objects say of the cluster, and which of them only K3s can use.
 //! * `cluster`: the converted state.
 //! * [`manifests`]: the files that users added to K3s's data directory.
+//! * [`remains`]: the later removal of K3s.
 //!
-//! The source is only read. Objects keep their keys, revisions and bytes, except those that `packaged` names, and
-//! Secrets, which are encrypted with a key of Skiff's.
+//! A takeover only reads the source. Objects keep their keys, revisions and bytes, except those that `packaged` and
+//! `charts` name, and Secrets, which are encrypted with a key of Skiff's.
 
 mod bootstrap;
+mod charts;
 mod cluster;
 mod etcd_wal;
 pub mod manifests;
 mod object;
 mod packaged;
+pub mod remains;
 mod source;
 mod survey;
 
 use std::path::{Path, PathBuf};
 
+pub use charts::Charts;
 pub use cluster::{Cluster, Report};
 pub use source::{Replica, Source, is_empty};
 pub use survey::Survey;
@@ -35,6 +39,20 @@ pub enum Error {
     /// K3s is running; the text says how that shows.
     #[error("K3s is still running: {0}. Stop it on every server first (systemctl stop k3s)")]
     Running(String),
+    /// A process still runs one of K3s's programs.
+    #[error("K3s or one of its pods still runs ({} is {}): disable K3s, and reboot", .process.display(), .program.display())]
+    InUse {
+        /// Its directory in `/proc`.
+        process: PathBuf,
+        /// Its program.
+        program: PathBuf,
+    },
+    /// This file of K3s's datastore is newer than the takeover.
+    #[error(
+        "{} was written after the takeover, so Skiff lacks some of its data: move it away if you do not need that",
+        .0.display()
+    )]
+    NewerData(PathBuf),
     /// The directory has no datastore.
     #[error(
         "{} has neither server/db/etcd nor server/db/state.db: pass K3s's data directory, its database's URL or a \

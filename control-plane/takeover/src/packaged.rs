@@ -9,6 +9,7 @@ use skiff_kube::core::{Node, Service};
 use skiff_kube::meta::ManagedFieldsEntry;
 use skiff_kube::{Object, ObjectKey};
 
+use crate::Survey;
 use crate::object::Unstructured;
 
 /// The Addons whose work Skiff does in process.
@@ -25,6 +26,8 @@ pub(crate) const ADDONS: [&str; 11] = [
     "metrics-server-service",
     "resource-reader",
 ];
+/// Those of them that make up metrics-server.
+pub(crate) const METRICS_SERVER: &[&str] = ADDONS.split_at(4).1;
 const SYSTEM: &str = "kube-system";
 const SERVICE_FINALIZERS: [&str; 2] =
     ["service.kubernetes.io/load-balancer-cleanup", "svccontroller.k3s.cattle.io/daemonset"];
@@ -57,14 +60,20 @@ pub(crate) fn load_balancer_of(object: &Unstructured) -> Option<ObjectKey> {
 }
 
 /// An object without its ties to K3s's controllers, as JSON; `None` if it has none.
-pub(crate) fn released(object: &Unstructured, load_balancers: &[ObjectKey]) -> Option<Vec<u8>> {
+pub(crate) fn released(object: &Unstructured, survey: &Survey) -> Option<Vec<u8>> {
     if let Some(before) = object.typed::<Node>() {
         let mut node = before.clone();
         remove(&mut node.metadata.finalizers, |name| NODE_FINALIZERS.contains(&name.as_str()));
-        node.spec.iter_mut().for_each(|spec| remove(&mut spec.taints, |taint| taint.key == UNINITIALIZED));
+        let is_external = |flag: &String| flag.trim_end_matches("=true") == "--disable-cloud-controller";
+        if !survey.server_args.iter().any(is_external) {
+            node.spec
+                .iter_mut()
+                .for_each(|spec| remove(&mut spec.taints, |taint| taint.key == UNINITIALIZED));
+        }
         return (node != before).then(|| node.encode());
     }
-    let mut service = object.typed::<Service>().filter(|service| load_balancers.contains(&service.key()))?;
+    let mut service =
+        object.typed::<Service>().filter(|service| survey.load_balancers.contains(&service.key()))?;
     remove(&mut service.metadata.finalizers, |name| SERVICE_FINALIZERS.contains(&name.as_str()));
     let has_ingress = |entry: &ManagedFieldsEntry| {
         entry

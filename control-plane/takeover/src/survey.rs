@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use skiff_control_plane::token::BootstrapToken;
-use skiff_kube::core::{ConfigMap, Secret, Service};
+use skiff_kube::core::{ConfigMap, Pod, Secret, Service};
 use skiff_kube::{Object, ObjectKey, jiff};
 
 use crate::object::Unstructured;
-use crate::packaged;
+use crate::{Charts, packaged};
 
 /// The findings.
 #[derive(Default)]
@@ -22,6 +22,14 @@ pub struct Survey {
     pub local_storage_path: Option<String>,
     /// There is a ConfigMap `coredns-custom`.
     pub has_custom_coredns: bool,
+    /// K3s's Deployment of local-path-provisioner stays.
+    pub keeps_provisioner: bool,
+    /// The HelmCharts.
+    pub charts: Charts,
+    /// The images of containers with `imagePullPolicy: Never`.
+    pub local_images: BTreeSet<String>,
+    /// The paths of hostPath volumes, each with one of its pods.
+    pub host_paths: BTreeMap<String, ObjectKey>,
     pub(crate) servers: BTreeSet<String>,
     /// The hashes of node passwords, by node.
     pub(crate) node_passwords: BTreeMap<String, String>,
@@ -59,7 +67,12 @@ impl Survey {
                 self.dropped.extend(addresses.chain([endpoints]).map(String::into_bytes));
             }
         }
+        self.charts.add(object);
         match (object.kind(), object.namespace(), object.name()) {
+            ("Pod", ..) => object.typed().into_iter().for_each(|pod| self.add_pod(pod)),
+            ("Deployment", "kube-system", "local-path-provisioner") => {
+                self.keeps_provisioner = !self.dropped.contains(key)
+            }
             ("Node", "", name) => {
                 let has_role = |role| object.label(&format!("node-role.kubernetes.io/{role}")).is_some();
                 if has_role("control-plane") || has_role("etcd") {
@@ -94,6 +107,15 @@ impl Survey {
             }
             _ => {}
         }
+    }
+
+    fn add_pod(&mut self, pod: Pod) {
+        let (key, spec) = (pod.key(), pod.spec.unwrap_or_default());
+        let containers = spec.containers.into_iter().chain(spec.init_containers.unwrap_or_default());
+        let local = containers.filter(|container| container.image_pull_policy.as_deref() == Some("Never"));
+        self.local_images.extend(local.filter_map(|container| container.image));
+        let volumes = spec.volumes.into_iter().flatten();
+        self.host_paths.extend(volumes.filter_map(|volume| Some((volume.host_path?.path, key.clone()))));
     }
 }
 
