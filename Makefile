@@ -30,7 +30,7 @@ TESTBED = $(WITH_ROCKSDB) scripts/quick.sh testbed $(CARGO_FLAGS) && $(CARGO_TAR
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
 .PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
-.PHONY: vm-test ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
+.PHONY: vm-test ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-overload bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -125,6 +125,9 @@ bench-addons: build runtime ## Measures first start to Ingress answering, and cl
 
 .PHONY: bench-flash
 bench-flash: build runtime ## Measures what an idle one-node cluster writes to its disk, for an hour.
+	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+
+bench-overload: build runtime ## Measures /livez, a lease and the leader during floods of large requests.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
 bench-nested: build runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.

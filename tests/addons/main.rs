@@ -9,6 +9,7 @@ mod local_path;
 mod metrics;
 mod persistent_volumes;
 mod shared;
+mod takeover;
 mod tour;
 mod traefik;
 

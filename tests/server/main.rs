@@ -29,6 +29,7 @@ mod roles;
 mod rotation;
 mod snapshots;
 mod status;
+mod tenants;
 mod tools;
 mod traffic;
 mod upstream_components;

@@ -3,7 +3,7 @@
 //! Upstream: `scripts/airgap/image-list.txt` of K3s.
 
 /// CoreDNS, for `--cluster-dns-provider=coredns`.
-pub const COREDNS: &str = "rancher/mirrored-coredns-coredns:1.14.3";
+pub const COREDNS: &str = "rancher/mirrored-coredns-coredns:1.14.6";
 /// Helm, for the Jobs of the Helm controller.
 pub const HELM: &str = "rancher/klipper-helm:v0.13.3-build20260727";
 /// Traefik, the default ingress controller.

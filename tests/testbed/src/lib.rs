@@ -23,6 +23,7 @@ mod cluster;
 pub mod csi;
 mod disk;
 mod echo;
+pub mod flood;
 pub mod helm;
 mod host;
 mod image;

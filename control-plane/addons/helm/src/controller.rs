@@ -212,6 +212,7 @@ impl Controller for ChartController {
             return if chart.is_deleting() { self.finalize(context, &chart).await } else { Ok(None) };
         }
         let claim = |chart: &mut HelmChart| {
+            crate::pin::remove_ended(chart);
             chart
                 .metadata
                 .annotations

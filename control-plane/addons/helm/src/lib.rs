@@ -15,6 +15,7 @@ mod crd;
 mod job;
 mod manifest;
 mod names;
+pub mod pin;
 mod progress;
 mod protection;
 mod release;

@@ -51,7 +51,12 @@ pub(crate) struct Info {
 }
 
 impl Revision {
-    fn decode(stored: &[u8]) -> io::Result<Revision> {
+    /// The version of the chart that it has installed.
+    pub(crate) fn chart_version(&self) -> Option<&str> {
+        self.rest.get("chart")?.pointer("/metadata/version")?.as_str()
+    }
+
+    pub(crate) fn decode(stored: &[u8]) -> io::Result<Revision> {
         let (gzip, mut json) = (BASE64_STANDARD.decode(stored).map_err(io::Error::other)?, Vec::new());
         GzDecoder::new(&gzip[..]).take(MAX_REVISION_BYTES).read_to_end(&mut json)?;
         let meter = Meter::new(limits::ENVELOPE_DEPTH, limits::VALUES, usize::MAX);

@@ -10,6 +10,7 @@ mod config;
 mod controller;
 mod default_class;
 mod error;
+mod external;
 mod monitor;
 mod nodes;
 mod objects;
@@ -29,6 +30,7 @@ use skiff_kube::{Backoff, Error, KubeletClient, LoopbackServer};
 use tokio::sync::watch;
 
 use crate::controller::Provisioner;
+use crate::external::ExternalProvisioner;
 
 /// Its name for `--disable`, and that of its Addon.
 pub const COMPONENT: &str = "local-storage";
@@ -48,6 +50,7 @@ pub fn manifest(path: &str) -> Packaged {
 pub struct LocalPath {
     provisioner: Arc<Provisioner>,
     elector: LeaderElector,
+    external: ExternalProvisioner,
 }
 
 impl LocalPath {
@@ -62,7 +65,8 @@ impl LocalPath {
     ) -> Result<LocalPath, Error> {
         let client = server.loopback(USER, FIELD_MANAGER);
         let elector = LeaderElector::new(&client, LEASE, identity)?;
-        Ok(LocalPath { provisioner: Arc::new(Provisioner::new(client, kubelets)?), elector })
+        let external = ExternalProvisioner::new(&client)?;
+        Ok(LocalPath { provisioner: Arc::new(Provisioner::new(client, kubelets)?), elector, external })
     }
 
     /// Runs until `stop`. It holds its Lease only while there is work, since renewing costs a write every two
@@ -70,7 +74,9 @@ impl LocalPath {
     pub fn run(self, stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
         async move {
             let provision = async {
-                while retry(stop.clone(), || self.provisioner.wait_for_work()).await {
+                while retry(stop.clone(), || self.provisioner.wait_for_work()).await
+                    && retry(stop.clone(), || self.external.wait_until_absent(&self.provisioner)).await
+                {
                     self.elector.run(stop.clone(), || self.provisioner.run_until_idle()).await;
                 }
             };

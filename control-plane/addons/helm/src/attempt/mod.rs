@@ -62,6 +62,7 @@ impl Attempts<'_> {
         context: &ReconcileContext,
         chart: &HelmChart,
     ) -> Result<Outcome, Error> {
+        let chart = &*crate::pin::resolve(chart);
         let mut status = chart.status.clone().unwrap_or_default();
         status.observed_generation = chart.metadata.generation.unwrap_or_default();
         let outcome = match Attempts::run(controller, context, chart, &mut status).await {

@@ -7,6 +7,7 @@ mod bench_flash;
 mod bench_nested;
 mod bench_network;
 mod bench_node;
+mod bench_overload;
 mod conformance;
 
 use std::process::ExitCode;
@@ -23,6 +24,7 @@ enum Command {
     BenchNested(bench_nested::Flags),
     BenchNetwork(bench_network::Flags),
     BenchNode(bench_node::Flags),
+    BenchOverload(bench_overload::Flags),
     Conformance(conformance::Flags),
 }
 
@@ -35,6 +37,7 @@ fn main() -> ExitCode {
         Command::BenchNested(flags) => bench_nested::run(flags),
         Command::BenchNetwork(flags) => bench_network::run(flags),
         Command::BenchNode(flags) => bench_node::run(flags),
+        Command::BenchOverload(flags) => return bench_overload::run(flags),
         Command::Conformance(flags) => return conformance::run(flags),
     }
     ExitCode::SUCCESS
