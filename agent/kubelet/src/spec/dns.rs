@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::fs;
 use std::net::IpAddr;
+use std::sync::Once;
 
 use skiff_cri::pb::DnsConfig;
 use skiff_kube::Object;
@@ -14,6 +15,9 @@ use crate::Config;
 
 /// The second has the servers behind systemd-resolved's stub.
 const RESOLV_CONFS: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+const STUBS: [&str; 2] = ["127.0.0.53", "127.0.0.54"];
+/// K3s's, for a node without a server that the pod can reach.
+const PUBLIC_SERVERS: [&str; 2] = ["8.8.8.8", "2001:4860:4860::8888"];
 /// What resolvers can take.
 const MAX_SERVERS: usize = 3;
 const MAX_SEARCHES: usize = 32;
@@ -26,15 +30,35 @@ pub(super) fn of_node(config: &Config, host_network: bool) -> Result<DnsConfig, 
             .map(|text| parse(&text))
             .map_err(|error| SpecError::File(path.clone(), error));
     }
-    let mut candidates = RESOLV_CONFS.map(|path| parse(&fs::read_to_string(path).unwrap_or_default()));
-    for candidate in &mut candidates {
-        // Loopback is the pod's own.
-        candidate
-            .servers
-            .retain(|server| host_network || !server.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()));
+    Ok(choose(RESOLV_CONFS.map(|path| parse(&fs::read_to_string(path).unwrap_or_default())), host_network))
+}
+
+/// K3s: `locateOrGenerateResolvConf`.
+fn choose([mut usual, mut behind_stub]: [DnsConfig; 2], host_network: bool) -> DnsConfig {
+    let has_stub = usual.servers.iter().any(|server| STUBS.contains(&server.as_str()));
+    // A pod has a loopback and a link of its own.
+    let is_reachable = |address: IpAddr| {
+        let is_link_local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
+        !(address.is_loopback() || address.is_unspecified() || address.is_multicast() || is_link_local)
+    };
+    for candidate in [&mut usual, &mut behind_stub] {
+        candidate.servers.retain(|server| host_network || server.parse().is_ok_and(is_reachable));
     }
-    let [usual, behind_stub] = candidates;
-    Ok(if usual.servers.is_empty() && !behind_stub.servers.is_empty() { behind_stub } else { usual })
+    if (has_stub || usual.servers.is_empty()) && !behind_stub.servers.is_empty() {
+        return behind_stub;
+    }
+    if usual.servers.is_empty() {
+        static WARNING: Once = Once::new();
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "/etc/resolv.conf has no nameserver that pods can reach; those with dnsPolicy Default get {}. \
+                 --resolv-conf names another file",
+                PUBLIC_SERVERS[0]
+            );
+        });
+        usual.servers = PUBLIC_SERVERS.map(str::to_owned).into();
+    }
+    usual
 }
 
 fn parse(text: &str) -> DnsConfig {
@@ -48,16 +72,19 @@ fn parse(text: &str) -> DnsConfig {
                     words.map(|domain| domain.trim_end_matches('.')).filter(|domain| !domain.is_empty());
                 dns.searches = domains.map(str::to_owned).collect();
             }
-            Some("options") => words.for_each(|option| set_option(&mut dns.options, option.to_owned())),
+            Some("options") => dns.options.extend(words.map(str::to_owned)),
             _ => {}
         }
     }
     dns
 }
 
-fn set_option(options: &mut Vec<String>, option: String) {
-    options.retain(|known| known.split(':').next() != option.split(':').next());
-    options.push(option);
+/// Keeps the last option of each name.
+fn merge_options(options: &mut Vec<String>) {
+    let mut seen = HashSet::new();
+    options.reverse();
+    options.retain(|option| seen.insert(option.split(':').next().map(str::to_owned)));
+    options.reverse();
 }
 
 /// The pod's configuration, and whether something was left out to fit the limits.
@@ -85,9 +112,10 @@ pub(super) fn of_pod(config: &Config, pod: &Pod, node: DnsConfig) -> (DnsConfig,
         for option in own.options.into_iter().flatten() {
             let (name, value) =
                 (option.name.unwrap_or_default(), option.value.filter(|value| !value.is_empty()));
-            set_option(&mut dns.options, value.map_or(name.clone(), |value| format!("{name}:{value}")));
+            dns.options.push(value.map_or(name.clone(), |value| format!("{name}:{value}")));
         }
     }
+    merge_options(&mut dns.options);
     for list in [&mut dns.servers, &mut dns.searches] {
         let mut seen = HashSet::new();
         list.retain(|item| seen.insert(item.clone()));
@@ -112,6 +140,23 @@ mod tests {
 
     use super::*;
     use crate::testing::pod;
+
+    #[test]
+    fn a_pod_gets_servers_that_it_can_reach() {
+        let public = PUBLIC_SERVERS.join(" ");
+        for (usual, behind_stub, of_pod, of_host) in [
+            ("192.0.2.1", "192.0.2.2", "192.0.2.1", "192.0.2.1"),
+            ("127.0.0.53", "192.0.2.2", "192.0.2.2", "192.0.2.2"),
+            ("::1 169.254.0.2", "", "169.254.0.2", "::1 169.254.0.2"),
+            ("127.0.0.1 fe80::1%eth0 0.0.0.0", "", &public, "127.0.0.1 fe80::1%eth0 0.0.0.0"),
+            ("", "", &public, &public),
+        ] {
+            let file = |servers: &str| parse(&format!(" {servers}").replace(' ', "\nnameserver "));
+            let servers =
+                |host_network| choose([usual, behind_stub].map(file), host_network).servers.join(" ");
+            assert_eq!([false, true].map(servers), [of_pod, of_host], "{usual}");
+        }
+    }
 
     #[test]
     fn each_policy_gives_its_servers_searches_and_options() {
