@@ -1,6 +1,6 @@
 //! Turns the rules of policies into chains and sets.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, Weak};
@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use sha2::{Digest, Sha256};
 use skiff_nftables::Family;
 
+use crate::budget::{Budget, ENTRY_STEPS};
 use crate::pod::PodInfo;
 use crate::ruleset::{Ruleset, Set};
 use crate::size::Size;
@@ -26,6 +27,7 @@ pub(crate) fn fields(direction: Direction) -> (&'static str, &'static str) {
 
 pub(crate) struct Builder<'a> {
     topology: &'a Topology,
+    budget: &'a Budget,
     /// The sets that have been made and are not empty, by their name without the family.
     sets: HashMap<String, Vec<(Family, Weak<Set>)>>,
     /// What the current policy has so far.
@@ -34,30 +36,34 @@ pub(crate) struct Builder<'a> {
 }
 
 impl<'a> Builder<'a> {
-    pub(crate) fn new(topology: &'a Topology) -> Builder<'a> {
-        Builder { topology, sets: HashMap::new(), part: Ruleset::default(), size: Size::default() }
+    pub(crate) fn new(topology: &'a Topology, budget: &'a Budget) -> Builder<'a> {
+        Builder { topology, budget, sets: HashMap::new(), part: Ruleset::default(), size: Size::default() }
     }
 
-    /// Adds the chain of one direction of a policy. It is cut short once the policy does not fit a node.
-    pub(crate) fn add_chain(&mut self, name: String, namespace: &str, direction: Direction, rules: &[Rule]) {
-        let mut chain = Vec::new();
-        for rule in rules {
-            if self.size.fits() {
-                let added = self.rule(namespace, direction, rule);
-                self.size += Size::of_rules(&added);
-                chain.extend(added);
+    /// Makes a policy's chain for each direction. It is cut short once it exceeds the budget or a node's limits.
+    pub(crate) fn policy<'r>(
+        &mut self,
+        namespace: &str,
+        chains: impl Iterator<Item = (String, Direction, &'r [Rule])>,
+    ) -> (Ruleset, Size) {
+        (self.part, self.size) = Default::default();
+        for (name, direction, rules) in chains {
+            let mut chain = Vec::new();
+            for rule in rules {
+                if self.size.fits() && self.budget.spend(1) {
+                    let added = self.rule(namespace, direction, rule);
+                    self.budget.spend(added.len() * ENTRY_STEPS);
+                    self.size += Size::of_rules(&added);
+                    chain.extend(added);
+                }
             }
+            self.part.add_chain(name, chain);
         }
-        self.part.add_chain(name, chain);
-    }
-
-    /// Ends a policy.
-    pub(crate) fn take(&mut self) -> (Ruleset, Size) {
-        (std::mem::take(&mut self.part), std::mem::take(&mut self.size))
+        (std::mem::take(&mut self.part), self.size)
     }
 
     fn rule(&mut self, namespace: &str, direction: Direction, rule: &Rule) -> Vec<String> {
-        let (topology, peer) = (self.topology, fields(direction).1);
+        let (topology, budget, peer) = (self.topology, self.budget, fields(direction).1);
         let verdict = match &rule.ports {
             Some(ports) => format!("jump {}", self.ports(namespace, direction, rule.peers.as_ref(), ports)),
             None => "accept".to_owned(),
@@ -86,8 +92,11 @@ impl<'a> Builder<'a> {
         if !peers.pods.is_empty() {
             let name = format!("peers-{}", id(&peers.pods));
             let families = self.add_sets(&name, "", || {
-                let selected = peers.pods.iter().flat_map(|peer| topology.selected(peer));
-                selected.map(|endpoint| (endpoint.address, String::new())).collect()
+                let selected = peers.pods.iter().flat_map(|peer| topology.selected(peer, budget));
+                // Not by `collect`, which holds all duplicates at once.
+                let mut addresses = BTreeSet::new();
+                addresses.extend(selected.map(|endpoint| endpoint.address));
+                addresses.into_iter().map(|address| (address, String::new())).collect()
             });
             rules.extend(families.iter().map(|family| format!("{family} {peer} @{name}-{family} {verdict}")));
         }
@@ -109,7 +118,7 @@ impl<'a> Builder<'a> {
         peers: Option<&Peers>,
         ports: &Ports,
     ) -> String {
-        let topology = self.topology;
+        let (topology, budget) = (self.topology, self.budget);
         let numbered = ports.numbered.iter().flat_map(|(protocol, ranges)| {
             let ranges = ranges.to_nft(|port| port.to_string()).into_iter();
             ranges.map(move |range| format!("meta l4proto {protocol} th dport {range} accept"))
@@ -125,12 +134,24 @@ impl<'a> Builder<'a> {
                 let receivers: Vec<&Endpoint> = match direction {
                     Direction::Ingress => topology.local(namespace).collect(),
                     Direction::Egress => {
-                        topology.all().filter(|to| topology.is_peer(peers, &to.pod, to.address)).collect()
+                        let steps =
+                            peers.iter().flat_map(|peers| &peers.pods).map(|peer| peer.steps).sum::<usize>()
+                                + 1;
+                        topology
+                            .all()
+                            .take_while(|_| budget.spend(steps))
+                            .filter(|to| topology.is_peer(peers, &to.pod, to.address))
+                            .collect()
                     }
                 };
                 let mut elements = Vec::new();
                 for Endpoint { address, pod, .. } in receivers {
-                    let named = pod.ports.iter().filter(|port| ports.names(port));
+                    if !budget.spend(ports.named.len()) {
+                        break;
+                    }
+                    let named =
+                        ports.named.iter().flat_map(|(protocol, name)| pod.ports_named(*protocol, name));
+                    let named = named.take_while(|_| budget.spend(ENTRY_STEPS));
                     elements.extend(
                         named.map(|port| (*address, format!(" . {} . {}", port.protocol, port.number))),
                     );
@@ -165,6 +186,9 @@ impl<'a> Builder<'a> {
             .and_then(|sets| sets.iter().map(|(family, set)| Some((*family, set.upgrade()?))).collect());
         let sets: Vec<(Family, Arc<Set>)> = known.unwrap_or_else(|| {
             let elements = elements();
+            if !self.budget.spend(elements.len() * ENTRY_STEPS) {
+                return Vec::new();
+            }
             let sets = Family::ALL.map(|family| {
                 let own = elements.iter().filter(|(address, _)| Family::of(*address) == family);
                 let elements = own.map(|(address, rest)| format!("{address}{rest}")).collect();
@@ -172,6 +196,10 @@ impl<'a> Builder<'a> {
             });
             sets.into_iter().filter(|(_, set)| !set.elements.is_empty()).collect()
         });
+        // Another policy must not find an incomplete one.
+        if self.budget.left().is_none() {
+            return Vec::new();
+        }
         self.sets.insert(
             name.to_owned(),
             sets.iter().map(|(family, set)| (*family, Arc::downgrade(set))).collect(),

@@ -1,6 +1,6 @@
 //! Warnings about policies and the node. Each is recorded when it arises, and not at every reconciliation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use skiff_health::{Area, Check};
@@ -11,6 +11,9 @@ use skiff_kube::events::Recorder;
 use skiff_nftables::Family;
 
 use crate::{Error, blocking};
+
+/// New events of one namespace in one reconciliation. The others follow later, and do not fill the node's queue.
+const MAX_BURST: usize = 10;
 
 pub(crate) struct Events<'a> {
     recorder: &'a Recorder,
@@ -56,9 +59,15 @@ impl<'a> Events<'a> {
 
     pub(crate) fn policy_problems<'p>(&mut self, all: impl Iterator<Item = (&'p NetworkPolicy, &'p String)>) {
         let reported = std::mem::take(&mut self.problems);
+        let mut bursts = BTreeMap::<&str, usize>::new();
         for (policy, problem) in all {
             let entry = (policy.uid().to_owned(), problem.clone());
             if !reported.contains(&entry) {
+                let burst = bursts.entry(policy.namespace()).or_default();
+                *burst += 1;
+                if *burst > MAX_BURST {
+                    continue;
+                }
                 tracing::warn!(policy = %policy.key(), problem, "cannot program a NetworkPolicy");
                 self.recorder.warning(&policy.reference(), "NetworkPolicyInvalid", problem);
             }

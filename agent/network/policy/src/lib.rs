@@ -5,12 +5,14 @@
 //! spec                a NetworkPolicy, parsed
 //! topology            which pod has which address
 //! plan, builder       the chains and sets that the node needs
+//! budget, shares      the limits of their work and size, and which namespace bears them
 //! ruleset, table      the table as data, and the transaction from one to the next
 //! reconciler          keeps the kernel current, and decides which pods may start when it cannot
 //! ```
 //!
 //! K3s: `pkg/agent/netpol`, which is kube-router's network policy controller.
 
+mod budget;
 mod builder;
 mod caches;
 mod checkpoint;
@@ -23,6 +25,7 @@ mod ranges;
 mod reconciler;
 mod ruleset;
 mod sandboxes;
+mod shares;
 mod size;
 mod spec;
 mod table;

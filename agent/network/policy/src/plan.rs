@@ -16,11 +16,14 @@ use std::sync::Arc;
 
 use skiff_kube::Object;
 use skiff_kube::api::networking::v1::NetworkPolicy;
+use skiff_kube::recovery::{Panicked, recover_sync};
 use skiff_nftables::Family;
 
+use crate::budget::{Budget, MAX_NAMESPACE_STEPS, MAX_POLICY_STEPS};
 use crate::builder::{Builder, fields, id};
 use crate::ruleset::{Chain, Ruleset, Set};
-use crate::size::{MAX_ENTRIES, MAX_SETS, Size};
+use crate::shares::Shares;
+use crate::size::{MAX_ELEMENTS, MAX_RULES, MAX_SETS};
 use crate::spec::{Direction, Policy};
 use crate::topology::Topology;
 
@@ -28,7 +31,26 @@ use crate::topology::Topology;
 pub(crate) struct Part {
     pub(crate) object: Arc<NetworkPolicy>,
     pub(crate) ruleset: Ruleset,
+    /// The pods whose chains jump to its own.
+    pub(crate) jumps: Vec<(Direction, IpAddr)>,
     pub(crate) problem: Option<String>,
+}
+
+/// Why a valid policy allows nothing.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error(
+        "it is the largest of the namespace that uses most of a node's limits of {MAX_SETS} nftables sets, \
+         {MAX_RULES} rules and {MAX_ELEMENTS} addresses"
+    )]
+    TooLarge,
+    #[error(
+        "matching its peers against the pods exceeds the limit of {MAX_POLICY_STEPS} steps for a policy, or \
+         {MAX_NAMESPACE_STEPS} for a namespace"
+    )]
+    TooCostly,
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
 #[derive(Default)]
@@ -40,50 +62,78 @@ pub(crate) struct Plan {
 }
 
 impl Part {
-    fn too_large(&mut self) {
-        self.ruleset = Ruleset::default();
-        self.problem = Some(format!(
-            "The policy isolates its pods and allows nothing: it is the largest on a node whose policies need \
-             more than {MAX_SETS} nftables sets, or {MAX_ENTRIES} rules and addresses"
-        ));
+    pub(crate) fn refuse(&mut self, refusal: Refusal) {
+        (self.ruleset, self.jumps) = Default::default();
+        self.problem = Some(format!("The policy isolates its pods and allows nothing: {refusal}"));
+    }
+
+    fn chain(&self, direction: Direction) -> String {
+        format!("policy-{}-{direction}", id(self.object.key()))
+    }
+
+    /// Until the selector has been applied, it isolates the whole namespace: so does a panic.
+    fn build(&mut self, topology: &Topology, builder: &mut Builder, budget: &Budget) -> Result<(), Refusal> {
+        let namespace = self.object.namespace();
+        let isolated = |policy: Option<&Policy>| {
+            let selected =
+                topology.local(namespace).filter(|own| policy.is_none_or(|policy| policy.selects(&own.pod)));
+            let both = selected.flat_map(|own| [(Direction::Egress, own), (Direction::Ingress, own)]);
+            // The DNS forwards queries as the node.
+            both.filter(|(direction, own)| *direction == Direction::Ingress || !topology.is_dns(own))
+                .filter(|(direction, _)| policy.is_none_or(|policy| policy.rules.contains_key(direction)))
+                .map(|(direction, own)| (direction, own.address))
+                .collect()
+        };
+        self.jumps = isolated(None);
+        let policy = Policy::new(&self.object);
+        self.jumps = isolated(Some(&policy));
+        if self.jumps.is_empty() {
+            return Ok(());
+        }
+        let chains =
+            policy.rules.iter().map(|(direction, rules)| (self.chain(*direction), *direction, &rules[..]));
+        let (ruleset, size) = builder.policy(namespace, chains);
+        (self.ruleset, self.problem) = (ruleset, policy.problem);
+        budget.left().ok_or(Refusal::TooCostly)?;
+        if size.fits() { Ok(()) } else { Err(Refusal::TooLarge) }
     }
 }
 
 impl Plan {
     /// `bridge` is that of the node's pods.
     pub(crate) fn new(policies: &[Arc<NetworkPolicy>], topology: &Topology, bridge: Option<&str>) -> Plan {
-        let mut plan = Plan::default();
-        let mut builder = Builder::new(topology);
-        // An upper bound, which counts shared sets several times.
-        let mut size = Size::default();
+        let (budget, mut shares, mut steps_left) = (Budget::default(), Shares::default(), BTreeMap::new());
+        let mut builder = Builder::new(topology, &budget);
         let mut jumps = BTreeMap::<(Direction, IpAddr), Vec<String>>::new();
-        for object in policies {
-            let mut local = topology.local(object.namespace()).peekable();
-            let Some(policy) = local.peek().map(|_| Policy::new(object)) else { continue };
-            let selected: Vec<_> = local.filter(|endpoint| policy.selects(&endpoint.pod)).collect();
-            if selected.is_empty() {
+        for object in policies.iter().filter(|object| topology.local(object.namespace()).next().is_some()) {
+            let mut part = Part {
+                object: object.clone(),
+                ruleset: Ruleset::default(),
+                jumps: Vec::new(),
+                problem: None,
+            };
+            let left = steps_left.entry(object.namespace()).or_insert(MAX_NAMESPACE_STEPS);
+            let granted = MAX_POLICY_STEPS.min(*left);
+            budget.reset(granted);
+            let built = recover_sync(|| part.build(topology, &mut builder, &budget));
+            *left -= granted - budget.left().unwrap_or(0);
+            if part.jumps.is_empty() {
                 continue;
             }
-            for (&direction, rules) in &policy.rules {
-                let name = format!("policy-{}-{direction}", id(object.key()));
-                // The DNS forwards queries as the node.
-                for endpoint in
-                    selected.iter().filter(|own| direction == Direction::Ingress || !topology.is_dns(own))
-                {
-                    jumps.entry((direction, endpoint.address)).or_default().push(format!("jump {name}"));
-                }
-                builder.add_chain(name.clone(), object.namespace(), direction, rules);
-                plan.base.add_chain(name, Vec::new());
+            jumps.extend(part.jumps.iter().map(|pod| (*pod, Vec::new())));
+            if let Err(refusal) = built {
+                part.refuse(refusal);
             }
-            let (ruleset, own) = builder.take();
-            plan.parts.push(Part { object: object.clone(), ruleset, problem: policy.problem });
-            if !own.fits() {
-                plan.parts.last_mut().into_iter().for_each(Part::too_large);
+            shares.add(part);
+        }
+        let mut plan = Plan { base: Ruleset::default(), parts: shares.parts };
+        for part in &plan.parts {
+            let mut chains = BTreeMap::new();
+            for &(direction, address) in &part.jumps {
+                let name = chains.entry(direction).or_insert_with(|| part.chain(direction));
+                jumps.entry((direction, address)).or_default().push(format!("jump {name}"));
             }
-            size += own;
-            if !size.fits() {
-                size = plan.shrink();
-            }
+            chains.into_values().for_each(|name| plan.base.add_chain(name, Vec::new()));
         }
         if jumps.is_empty() {
             return Plan::default();
@@ -96,22 +146,6 @@ impl Plan {
         plan.add_base_chains(bridge, isolates_pods(Direction::Egress), isolates_pods(Direction::Ingress));
         plan.add_pod_chains(jumps);
         plan
-    }
-
-    /// Takes the rules of the largest policies out until the others fit, and gives the size of those.
-    fn shrink(&mut self) -> Size {
-        loop {
-            let size = Size::of(self.parts.iter().map(|part| &part.ruleset));
-            let largest = self
-                .parts
-                .iter_mut()
-                .filter(|_| !size.fits())
-                .max_by_key(|part| Size::of([&part.ruleset]).share());
-            match largest {
-                Some(part) => part.too_large(),
-                None => return size,
-            }
-        }
     }
 
     /// The table, with the rules of the policies that `include` accepts.

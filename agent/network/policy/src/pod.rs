@@ -12,6 +12,8 @@ use crate::spec::Protocol;
 /// The UID of the static pod that a pod mirrors.
 const MIRROR: &str = "kubernetes.io/config.mirror";
 pub(crate) const DNS_PORT: u16 = 53;
+/// Each container may use a name again. Without a limit, one pod could fill the sets of other namespaces' policies.
+const MAX_PORTS_PER_NAME: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NamedPort {
@@ -29,6 +31,7 @@ pub(crate) struct PodInfo {
     pub(crate) node: String,
     /// None for a pod that has ended or has `hostNetwork`.
     pub(crate) addresses: Vec<IpAddr>,
+    /// Sorted by name and protocol.
     pub(crate) ports: Vec<NamedPort>,
 }
 
@@ -62,6 +65,8 @@ impl PodInfo {
                 number: port.container_port.try_into().ok()?,
             })
         });
+        let mut ports: Vec<NamedPort> = ports.collect();
+        ports.sort_by(|one, other| (&one.name, one.protocol).cmp(&(&other.name, other.protocol)));
         let status = pod.status.iter().filter(|_| spec.host_network != Some(true) && !is_terminal(pod));
         let texts = status.flat_map(|status| {
             status.pod_ip.iter().chain(status.pod_ips.iter().flatten().map(|own| &own.ip))
@@ -73,7 +78,7 @@ impl PodInfo {
             identity: pod.annotation(MIRROR).unwrap_or(pod.uid()).to_owned(),
             node: spec.node_name.clone().unwrap_or_default(),
             addresses,
-            ports: ports.collect(),
+            ports,
         }
     }
 
@@ -90,6 +95,13 @@ impl PodInfo {
             ports: vec![port("dns", Protocol::Udp), port("dns-tcp", Protocol::Tcp)],
             ..PodInfo::default()
         }
+    }
+
+    pub(crate) fn ports_named(&self, protocol: Protocol, name: &str) -> impl Iterator<Item = &NamedPort> {
+        let first = self.ports.partition_point(|port| (port.name.as_str(), port.protocol) < (name, protocol));
+        let named =
+            self.ports[first..].iter().take_while(move |port| port.name == name && port.protocol == protocol);
+        named.take(MAX_PORTS_PER_NAME)
     }
 
     /// Whether every policy treats the two alike.

@@ -1,55 +1,81 @@
 //! How much the policies of one node may put into the kernel.
 
-use std::collections::HashSet;
-use std::ops::AddAssign;
+use std::ops::{AddAssign, SubAssign};
 
 use crate::ruleset::{Ruleset, Set};
 
 /// Named and anonymous sets. The time that the kernel takes to load a table grows with their square.
 pub(crate) const MAX_SETS: usize = 4000;
-/// Rules and elements of sets.
-pub(crate) const MAX_ENTRIES: usize = 250_000;
+/// Rules and chains, for each of which `nft` takes kilobytes.
+pub(crate) const MAX_RULES: usize = 40_000;
+/// Elements of sets.
+pub(crate) const MAX_ELEMENTS: usize = 250_000;
+
+/// Reads the use of one limit.
+pub(crate) type Measure = fn(Size) -> usize;
+
+const LIMITS: [(Measure, usize); 3] =
+    [(|size| size.sets, MAX_SETS), (|size| size.rules, MAX_RULES), (|size| size.elements, MAX_ELEMENTS)];
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Size {
     sets: usize,
-    entries: usize,
+    rules: usize,
+    elements: usize,
 }
 
 impl AddAssign for Size {
     fn add_assign(&mut self, other: Size) {
-        (self.sets, self.entries) = (self.sets + other.sets, self.entries + other.entries);
+        self.sets += other.sets;
+        self.rules += other.rules;
+        self.elements += other.elements;
+    }
+}
+
+impl SubAssign for Size {
+    fn sub_assign(&mut self, other: Size) {
+        self.sets -= other.sets;
+        self.rules -= other.rules;
+        self.elements -= other.elements;
     }
 }
 
 impl Size {
     pub(crate) fn of_set(set: &Set) -> Size {
-        Size { sets: 1, entries: set.elements.len() }
+        Size { sets: 1, rules: 0, elements: set.elements.len() }
     }
 
     pub(crate) fn of_rules(rules: &[String]) -> Size {
         let count = |wanted| rules.iter().map(|rule| rule.matches(wanted).count()).sum::<usize>();
-        Size { sets: count('{'), entries: rules.len() + count(',') }
+        Size { sets: count('{'), rules: rules.len(), elements: count(',') }
     }
 
-    /// What they share counts once.
-    pub(crate) fn of<'a>(rulesets: impl IntoIterator<Item = &'a Ruleset>) -> Size {
-        let (mut size, mut seen) = (Size::default(), HashSet::new());
-        for Ruleset { sets, chains } in rulesets {
-            sets.iter().filter(|(name, _)| seen.insert(*name)).for_each(|(_, set)| size += Size::of_set(set));
-            for (_, chain) in chains.iter().filter(|(name, _)| seen.insert(*name)) {
-                size += Size::of_rules(&chain.rules);
-            }
-        }
-        size
+    pub(crate) fn of_jumps(rules: usize) -> Size {
+        Size { rules, ..Size::default() }
+    }
+
+    /// Each set and chain, with its name.
+    pub(crate) fn of_each(ruleset: &Ruleset) -> impl Iterator<Item = (&String, Size)> {
+        let chains = ruleset.chains.iter().map(|(name, chain)| {
+            (name, Size { rules: chain.rules.len() + 1, ..Size::of_rules(&chain.rules) })
+        });
+        ruleset.sets.iter().map(|(name, set)| (name, Size::of_set(set))).chain(chains)
+    }
+
+    /// A limit that it is beyond.
+    pub(crate) fn exceeded(self) -> Option<Measure> {
+        LIMITS.into_iter().find(|(used, limit)| used(self) > *limit).map(|(used, _)| used)
     }
 
     pub(crate) fn fits(self) -> bool {
-        self.sets <= MAX_SETS && self.entries <= MAX_ENTRIES
+        self.exceeded().is_none()
     }
 
     /// Orders sizes by the limit that they come nearest to.
     pub(crate) fn share(self) -> usize {
-        self.sets.saturating_mul(MAX_ENTRIES / MAX_SETS).max(self.entries)
+        LIMITS
+            .into_iter()
+            .map(|(used, limit)| used(self).saturating_mul(MAX_ELEMENTS / limit))
+            .fold(0, usize::max)
     }
 }

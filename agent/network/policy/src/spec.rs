@@ -90,10 +90,18 @@ pub(crate) enum Namespaces {
 }
 
 /// A peer with selectors.
-#[derive(Debug)]
 pub(crate) struct PodPeer {
     pub(crate) namespaces: Namespaces,
     pub(crate) pods: Selector,
+    /// The most that trying it on one pod takes of the budget.
+    pub(crate) steps: usize,
+}
+
+/// The names of sets are hashes of this, and stay the same across upgrades.
+impl fmt::Debug for PodPeer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PodPeer").field("namespaces", &self.namespaces).field("pods", &self.pods).finish()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -140,11 +148,11 @@ impl Policy {
     }
 
     fn read(&mut self, object: &NetworkPolicy) -> Result<(), Invalid> {
-        let spec = object.spec.clone().unwrap_or_default();
-        let ingress: Vec<_> =
-            spec.ingress.into_iter().flatten().map(|rule| (rule.from, rule.ports)).collect();
-        let egress: Vec<_> = spec.egress.into_iter().flatten().map(|rule| (rule.to, rule.ports)).collect();
-        let types = spec.policy_types.unwrap_or_default();
+        let empty = Default::default();
+        let spec = object.spec.as_ref().unwrap_or(&empty);
+        let ingress: Vec<_> = spec.ingress.iter().flatten().map(|rule| (&rule.from, &rule.ports)).collect();
+        let egress: Vec<_> = spec.egress.iter().flatten().map(|rule| (&rule.to, &rule.ports)).collect();
+        let types = spec.policy_types.as_deref().unwrap_or_default();
         let unknown = types.iter().find(|name| !["Ingress", "Egress"].contains(&name.as_str()));
         let has = |wanted: &str| unknown.is_some() || types.iter().any(|name| name == wanted);
         let mut written = Vec::new();
@@ -189,6 +197,11 @@ fn selector(written: Option<&LabelSelector>) -> Result<Selector, Invalid> {
     Ok(written.map(Selector::new).transpose()?.unwrap_or_default())
 }
 
+fn requirements(selector: &LabelSelector) -> usize {
+    selector.match_labels.as_ref().map_or(0, BTreeMap::len)
+        + selector.match_expressions.as_ref().map_or(0, Vec::len)
+}
+
 impl Rule {
     fn new(
         namespace: &str,
@@ -218,6 +231,7 @@ impl Peers {
                         None => Namespaces::Named(namespace.to_owned()),
                     },
                     pods: selector(selected.as_ref())?,
+                    steps: namespaces.iter().chain(selected).map(requirements).sum::<usize>().max(1),
                 }),
             }
         }
@@ -268,12 +282,8 @@ impl Ports {
         Ok(Ports { numbered: numbered.collect(), named })
     }
 
-    pub(crate) fn names(&self, port: &NamedPort) -> bool {
-        self.named.iter().any(|(protocol, name)| *protocol == port.protocol && *name == port.name)
-    }
-
     pub(crate) fn allows(&self, port: &NamedPort) -> bool {
-        self.names(port)
+        self.named.contains(&(port.protocol, port.name.clone()))
             || self.numbered.get(&port.protocol).is_some_and(|ranges| ranges.contains(port.number.into()))
     }
 }

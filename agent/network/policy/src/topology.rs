@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use skiff_kube::Object;
 use skiff_kube::core::Namespace;
 
+use crate::budget::Budget;
 use crate::pod::{PodInfo, version};
 use crate::spec::{Namespaces, Peers, PodPeer};
 
@@ -77,9 +79,23 @@ impl Topology {
         Arc::ptr_eq(&endpoint.pod, &self.dns)
     }
 
-    pub(crate) fn selected<'a>(&'a self, peer: &'a PodPeer) -> impl Iterator<Item = &'a Endpoint> {
-        let namespaces = self.all.iter().filter(|(name, _)| self.selects_namespace(peer, name));
-        let endpoints = namespaces.flat_map(|(_, endpoints)| endpoints);
+    /// It ends early when the budget does.
+    pub(crate) fn selected<'a>(
+        &'a self,
+        peer: &'a PodPeer,
+        budget: &'a Budget,
+    ) -> impl Iterator<Item = &'a Endpoint> {
+        let bound = match &peer.namespaces {
+            Namespaces::Named(name) => Bound::Included(name.as_str()),
+            Namespaces::Selected(_) => Bound::Unbounded,
+        };
+        let endpoints = self
+            .all
+            .range::<str, _>((bound, bound))
+            .take_while(|_| budget.spend(peer.steps))
+            .filter(|(name, _)| self.selects_namespace(peer, name))
+            .take_while(|(_, endpoints)| budget.spend(peer.steps.saturating_mul(endpoints.len())))
+            .flat_map(|(_, endpoints)| endpoints);
         endpoints.filter(|endpoint| peer.pods.matches_set(endpoint.pod.metadata.labels.as_ref()))
     }
 

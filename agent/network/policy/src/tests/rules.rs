@@ -208,5 +208,5 @@ async fn policies_beyond_the_limits_allow_nothing_and_the_others_are_programmed(
         expect(allowed, &client, Some(&web), "10.77.0.1", port).await;
     }
     node.event(&["NetworkPolicyInvalid more-rules:", "more than 1000 rules"]).await;
-    node.event(&["NetworkPolicyInvalid huge:", "largest on a node"]).await;
+    node.event(&["NetworkPolicyInvalid huge:", "it is the largest"]).await;
 }
