@@ -89,7 +89,7 @@ fn every_node_serves_the_port_and_policy_local_keeps_the_clients_address() {
 }
 
 #[test]
-fn reserved_ports_node_ports_and_those_of_older_services_are_refused() {
+fn reserved_ports_node_ports_and_those_of_other_services_are_refused() {
     let cluster = shared::vxlan();
     let (ns, nodes) = (cluster.namespace("lb-refused"), Vec::from_iter(cluster.nodes()));
     let _pods = EchoPod::start(&ns, [("one", nodes[1]), ("two", nodes[1])]);
@@ -97,9 +97,8 @@ fn reserved_ports_node_ports_and_those_of_older_services_are_refused() {
     wait_ingress(&ns, "old", &nodes);
     let node_port = u16::try_from(first["spec"]["ports"][0]["nodePort"].as_u64().unwrap()).unwrap();
     let refused = [
-        ("ssh", 22, "is reserved".to_owned()),
-        ("api", 6443, "is reserved".to_owned()),
-        ("new", 7110, format!("is served for the older Service {}/old", ns.name)),
+        ("kubelet", 10250, "is reserved".to_owned()),
+        ("new", 7110, format!("is served for Service {}/old", ns.name)),
         ("node-port", node_port, format!("is a node port of Service {}/old", ns.name)),
     ];
     for (name, port, cause) in &refused {
@@ -111,8 +110,12 @@ fn reserved_ports_node_ports_and_those_of_older_services_are_refused() {
     nodes.iter().for_each(|node| wait_answer(cluster, node, 7111, Some("two")));
     refused.iter().for_each(|(name, ..)| _ = wait_ingress(&ns, name, &[]));
     let agent = nodes[2];
-    wait_answer(cluster, agent, 22, None);
-    wait_answer(cluster, agent, 6443, None);
+    for (name, port, serving) in [("ssh", 22, &nodes[..]), ("api", 6443, &nodes[1..])] {
+        expose(&ns, name, port, "two");
+        wait_ingress(&ns, name, serving);
+        wait_answer(cluster, agent, port, Some("two"));
+    }
+    wait_refusal(&ns, "api", nodes[0], "port 6443/TCP is reserved");
     wait_answer(cluster, agent, 7110, Some("one"));
     wait_answer(cluster, agent, node_port, Some("one"));
     assert_eq!(ns.kubectl().ok("get --raw /livez"), "ok");
@@ -120,6 +123,34 @@ fn reserved_ports_node_ports_and_those_of_older_services_are_refused() {
     ns.api.delete(&ns.path("services/old"));
     wait_ingress(&ns, "new", &nodes);
     wait_answer(cluster, agent, 7110, Some("two"));
+}
+
+#[test]
+fn a_served_port_stays_against_another_namespace_and_beside_a_listener_on_another_address() {
+    let cluster = shared::vxlan();
+    let (team, shop) = (cluster.namespace("lb-team"), cluster.namespace("lb-shop"));
+    let nodes = Vec::from_iter(cluster.nodes());
+    expose(&team, "older", 7131, "none");
+    wait_ingress(&team, "older", &nodes);
+    let _pods = EchoPod::start(&shop, [("web", nodes[1])]);
+    // The pod network's gateway is an address of the host, but not of the Node.
+    let gateway = nodes[1].host.script("ip -4 -o address show cni0 | awk -F '[ /]+' '{print $4}'");
+    let _bridge =
+        nodes[1].host.netns().inside(|| std::net::TcpListener::bind((gateway.trim(), 7130)).unwrap());
+    expose(&shop, "web", 7130, "web");
+    wait_ingress(&shop, "web", &nodes);
+
+    cluster
+        .api
+        .patch(&team.path("services/older"), &json!({"spec": {"ports": [{"name": "more", "port": 7130}]}}));
+    let cause = format!("port 7130/TCP is served for Service {}/web", shop.name);
+    nodes.iter().for_each(|node| wait_refusal(&team, "older", node, &cause));
+    let ports = "containers: [{ports: [{containerPort: 80, hostPort: 7130}]}]";
+    team.create_pod("scheduled", &format!("nodeName: ''\n{ports}"));
+    team.wait_event("scheduled", "FailedScheduling", "didn't have free ports");
+    team.run_pod("bound", &format!("nodeName: n2\n{ports}"));
+    nodes.iter().for_each(|node| wait_answer(cluster, node, 7130, Some("web")));
+    wait_ingress(&shop, "web", &nodes);
 }
 
 #[test]
@@ -174,7 +205,7 @@ fn labels_choose_the_nodes_a_restart_changes_nothing_and_disabling_clears_all() 
 
     // Its name sorts first, and it may be as old to the second.
     expose(&ns, "a-rival", 80, "none");
-    wait_refusal(&ns, "a-rival", agent, "port 80/TCP is served for the older Service");
+    wait_refusal(&ns, "a-rival", agent, "port 80/TCP is served for Service");
     agent.end("KILL");
     agent.start();
     expose(&ns, "later", 81, "web");

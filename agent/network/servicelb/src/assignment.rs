@@ -1,14 +1,15 @@
-//! Gives the node's ports to Services. The result follows from the objects alone, so a restart changes nothing.
+//! Gives the node's ports to Services. The result follows from the objects and the Node's annotations, so
+//! a restart changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skiff_kube::Object;
 use skiff_kube::core::{Node, Service};
+use skiff_kube::{Object, ObjectKey};
 
-use crate::annotation::{self, MAX_SERVICES};
+use crate::annotation::{self, Served};
 use crate::port::{Conflict, Port, Refusal, load_balancer_ports};
-use crate::wants_load_balancer;
+use crate::{limits, wants_load_balancer};
 
 const ENABLE_LABEL: &str = "svccontroller.k3s.cattle.io/enablelb";
 const POOL_LABEL: &str = "svccontroller.k3s.cattle.io/lbpool";
@@ -52,27 +53,54 @@ pub(crate) struct Assignment {
     pub(crate) refused: Vec<(Arc<Service>, Refusal)>,
 }
 
-/// Each Service gets all of its ports or none, the oldest first. Timestamps are whole seconds, so among equals
-/// those go first whose annotation entry is in `incumbents`.
+/// The Service that each port is being served for, as far as that still wants it.
+fn holders(candidates: &[Arc<Service>], before: &Served) -> BTreeMap<Port, ObjectKey> {
+    let mut holders = BTreeMap::new();
+    for service in candidates {
+        let held: BTreeSet<_> = before.0.get(&annotation::entry(service)).into_iter().flatten().collect();
+        holders.extend(
+            load_balancer_ports(service).filter(|port| held.contains(port)).map(|port| (port, service.key())),
+        );
+    }
+    holders
+}
+
+fn has_ingress(service: &Service) -> bool {
+    let ingress = service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    ingress.is_some_and(|ingress| !ingress.is_empty())
+}
+
+/// Each Service gets all of its ports or none. A port that is being served yields only to the host, and to a hostPort
+/// or node port of its own namespace. A free one goes to a Service that this node serves, else to one that another
+/// node serves, else to the oldest. Of several `conflicts` for a port the last counts.
 pub(crate) fn assign(
     mut candidates: Vec<Arc<Service>>,
-    mut taken: BTreeMap<Port, Conflict>,
-    incumbents: &BTreeSet<String>,
+    conflicts: Vec<(Port, Conflict)>,
+    before: &Served,
 ) -> Assignment {
     candidates.sort_by_cached_key(|service| {
-        let entry = annotation::entry(service);
-        (service.metadata.creation_timestamp.as_ref().map(|time| time.0), !incumbents.contains(&entry), entry)
+        let (entry, created) = (annotation::entry(service), service.metadata.creation_timestamp.as_ref());
+        (!before.0.contains_key(&entry), !has_ingress(service), created.map(|time| time.0), entry)
     });
-    let mut assignment = Assignment::default();
+    let refused = limits::shed(&mut candidates).into_iter().map(|service| (service, Refusal::TooMany));
+    let mut assignment = Assignment { served: Vec::new(), refused: refused.collect() };
+    let holders = holders(&candidates, before);
+    let mut taken: BTreeMap<_, _> =
+        holders.iter().map(|(port, key)| (*port, Conflict::LoadBalancer(key.clone()))).collect();
+    taken.extend(conflicts.into_iter().filter(|(port, conflict)| match (holders.get(port), conflict) {
+        (Some(holder), Conflict::HostPort(other) | Conflict::NodePort(other)) => {
+            holder.namespace == other.namespace
+        }
+        _ => true,
+    }));
     for service in candidates {
-        let conflict = |port| Some(Refusal::Port(port, taken.get(&port)?.clone()));
+        let own = Conflict::LoadBalancer(service.key());
+        let conflict = |port| Some(Refusal::Port(port, taken.get(&port).filter(|by| **by != own)?.clone()));
         let refusal = load_balancer_ports(&service).find_map(conflict);
-        match refusal.or((assignment.served.len() >= MAX_SERVICES).then_some(Refusal::TooMany)) {
+        match refusal {
             Some(refusal) => assignment.refused.push((service, refusal)),
             None => {
-                taken.extend(
-                    load_balancer_ports(&service).map(|port| (port, Conflict::LoadBalancer(service.key()))),
-                );
+                taken.extend(load_balancer_ports(&service).map(|port| (port, own.clone())));
                 assignment.served.push(service);
             }
         }
@@ -88,7 +116,8 @@ mod tests {
     use crate::port::node_ports;
 
     fn service(name: &str, created: i64, ports: Value) -> Arc<Service> {
-        let metadata = json!({"namespace": "ns", "name": name, "uid": "u", "creationTimestamp": skiff_kube::time(created)});
+        let (namespace, name) = name.split_once('/').unwrap_or(("ns", name));
+        let metadata = json!({"namespace": namespace, "name": name, "uid": "u", "creationTimestamp": skiff_kube::time(created)});
         let object = json!({"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": ports}});
         Arc::new(serde_json::from_value(object).unwrap())
     }
@@ -106,24 +135,41 @@ mod tests {
             service("web", 2, json!([{"port": 80}])),
             service("ssh", 1, json!([{"port": 80}, {"port": 22}])),
         ];
-        let taken = BTreeMap::from([(Port::new(None, 22).unwrap(), Conflict::Reserved)]);
-        let assignment = assign(services, taken, &["ns/late/u".to_owned()].into());
+        let taken = vec![(Port::new(None, 22).unwrap(), Conflict::Reserved)];
+        let assignment = assign(services, taken, &Served::default());
         let (served, refused) = outcome(&assignment);
         assert_eq!(served, ["web", "udp"]);
         assert_eq!(
             refused,
             [
-                "ssh: port 22/TCP is reserved for SSH and the cluster's own components",
-                "late: port 80/TCP is served for the older Service ns/web"
+                "ssh: port 22/TCP is reserved for the cluster's own components",
+                "late: port 80/TCP is served for Service ns/web"
             ]
         );
     }
 
     #[test]
-    fn within_one_second_the_incumbent_keeps_its_port() {
-        let services = || ["a", "b"].map(|name| service(name, 1, json!([{"port": 80}]))).to_vec();
-        assert_eq!(outcome(&assign(services(), BTreeMap::new(), &BTreeSet::new())).0, ["a"]);
-        assert_eq!(outcome(&assign(services(), BTreeMap::new(), &["ns/b/u".to_owned()].into())).0, ["b"]);
+    fn a_served_port_stays_with_its_service() {
+        let shop = service("shop/shop", 9, json!([{"port": 80}]));
+        let before = Served::of(&[service("team/team", 1, json!([{"port": 81}])), shop.clone()]);
+        let team = service("team/team", 1, json!([{"port": 81}, {"port": 80}]));
+        let served = |shop: &Arc<Service>, conflict: Option<Conflict>, before: &Served| {
+            let conflicts = Vec::from_iter(Port::new(None, 80).zip(conflict));
+            outcome(&assign(vec![team.clone(), shop.clone()], conflicts, before)).0.concat()
+        };
+        assert_eq!(served(&shop, None, &before), "shop");
+        for conflict in [Conflict::HostPort, Conflict::NodePort] {
+            assert_eq!(served(&shop, Some(conflict(ObjectKey::new("team", "x"))), &before), "shop");
+            assert_eq!(served(&shop, Some(conflict(ObjectKey::new("shop", "x"))), &before), "");
+        }
+        assert_eq!(served(&shop, Some(Conflict::Bound([0; 4].into())), &before), "");
+        assert_eq!(served(&service("shop/shop", 9, json!([{"port": 82}])), None, &before), "teamshop");
+
+        // A new node follows the others.
+        assert_eq!(served(&shop, None, &Served::default()), "team");
+        let status = serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}));
+        let elsewhere = Arc::new(Service { status: status.unwrap(), ..Service::clone(&shop) });
+        assert_eq!(served(&elsewhere, None, &Served::default()), "shop");
     }
 
     #[test]
@@ -134,19 +180,29 @@ mod tests {
         ];
         let taken =
             services.iter().flat_map(|one| node_ports(one).map(|port| (port, Conflict::NodePort(one.key()))));
-        let assignment = assign(services.clone(), taken.collect(), &BTreeSet::new());
+        let assignment = assign(services.clone(), taken.collect(), &Served::default());
         let refused = "other: port 30080/TCP is a node port of Service ns/own".to_owned();
         assert_eq!(outcome(&assignment), (vec!["own"], vec![refused]));
     }
 
     #[test]
-    fn the_number_of_services_is_limited() {
-        let services =
-            (1..=1001).map(|number| service(&format!("s{number}"), number, json!([{"port": number}])));
-        let assignment = assign(services.collect(), BTreeMap::new(), &BTreeSet::new());
-        let (served, refused) = outcome(&assignment);
-        assert_eq!(served.len(), MAX_SERVICES);
-        assert_eq!(refused, ["s1001: it serves 1000 older Services, which is the limit"]);
+    fn the_namespace_that_fills_a_limit_bears_it() {
+        let ports =
+            |first: i64, count: i64| (first..first + count).map(|port| json!({"port": port})).collect();
+        for (services, each) in [(1000, 1), (10, 1000)] {
+            let mut all: Vec<_> =
+                (1..=services).map(|n| service(&format!("team/s{n}"), n, ports(n * each, each))).collect();
+            let before = Served::of(&all);
+            all.extend([
+                service("team/huge", 0, ports(20_000, 10_001)),
+                service("shop/web", 5000, ports(20_000, 2)),
+            ]);
+            let limit = "the limit is 1000 Services with 10000 ports, and its namespace asks for most";
+            assert_eq!(
+                outcome(&assign(all, Vec::new(), &before)).1,
+                [format!("huge: {limit}"), format!("s{services}: {limit}")]
+            );
+        }
     }
 
     #[test]

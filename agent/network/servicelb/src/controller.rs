@@ -11,8 +11,9 @@ use skiff_kube::events::Recorder;
 use skiff_kube::shared_informer::{Changes, SharedInformer};
 use skiff_kube::{Api, Client, Object, ObjectKey};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::annotation::Served;
 use crate::assignment::{Assignment, Placement, assign};
 use crate::host_ports::HostPorts;
 use crate::port::{Conflict, Port, Refusal, load_balancer_ports, node_ports};
@@ -23,6 +24,10 @@ use crate::{annotation, wants_load_balancer};
 const SCAN_PERIOD: Duration = Duration::from_secs(2);
 /// How often a refusal is recorded again; events expire after an hour.
 const EVENT_PERIOD: Duration = Duration::from_secs(30 * 60);
+/// New events of one namespace in one pass. The others follow later, and do not fill the node's queue.
+const MAX_BURST: usize = 10;
+/// Each pass reads all Services, so changes coalesce for this many times its duration.
+const PAUSE_FACTOR: u32 = 10;
 
 /// The service load balancer of one node.
 pub struct ServiceLb<'a> {
@@ -55,7 +60,7 @@ impl ServiceLb<'_> {
     /// Serves nothing, and removes the annotation of an earlier run.
     pub async fn run_disabled(&self) -> Infallible {
         self.served.send_replace(Some(BTreeSet::new()));
-        let (_entries, receiver) = watch::channel(Some(BTreeSet::new()));
+        let (_entries, receiver) = watch::channel(Some(Served::default()));
         annotation::maintain(Api::all(&self.client), self.node.clone(), receiver).await
     }
 
@@ -63,15 +68,15 @@ impl ServiceLb<'_> {
         &self,
         services: &SharedInformer<Service>,
         nodes: &SharedInformer<Node>,
-        entries: &watch::Sender<Option<BTreeSet<String>>>,
+        entries: &watch::Sender<Option<Served>>,
     ) -> Infallible {
         let (mut service_changes, mut node_changes) = (services.subscribe(), nodes.subscribe());
         let mut state = State::default();
         state.apply(service_changes.changes().await);
         node_changes.changes().await;
-        let own = nodes.get(&ObjectKey::new("", self.node_name));
-        state.incumbents =
-            annotation::parse(own.as_ref().and_then(|own| own.annotation(annotation::KEY)).unwrap_or(""));
+        let own_key = ObjectKey::new("", self.node_name);
+        let own = nodes.get(&own_key);
+        state.served = Served::parse(|key| own.as_ref()?.annotation(key));
         let mut placement = Placement::of(self.node_name, &nodes.list());
         let mut next_scan = Instant::now();
         loop {
@@ -86,16 +91,18 @@ impl ServiceLb<'_> {
                     state.host_ports = Some(HostPorts::start(&self.client, self.node_name).await);
                 }
                 if wanted != state.sockets.wanted || next_scan <= Instant::now() {
-                    state.sockets.scan(wanted, &state.served_ports, self.untranslated).await;
+                    let served = state.served.0.values().flatten().copied().collect();
+                    state.sockets.scan(wanted, &served, self.addresses(nodes.get(&own_key).as_deref())).await;
                     next_scan = Instant::now() + SCAN_PERIOD;
                 }
             }
-            let Assignment { served, refused } = assign(candidates, self.taken(&state), &state.incumbents);
-            state.incumbents = served.iter().map(|service| annotation::entry(service)).collect();
-            state.served_ports = served.iter().flat_map(|service| load_balancer_ports(service)).collect();
+            let began = Instant::now();
+            let Assignment { served, refused } = assign(candidates, self.conflicts(&state), &state.served);
+            state.served = Served::of(&served);
             publish(self.served, served.iter().map(|service| service.key()).collect());
-            publish(entries, state.incumbents.clone());
+            publish(entries, state.served.clone());
             state.recorded = self.record(refused, state.recorded);
+            sleep((began.elapsed() * PAUSE_FACTOR).min(SCAN_PERIOD)).await;
             tokio::select! {
                 changes = service_changes.changes() => state.apply(changes),
                 _ = node_changes.changes() => placement = Placement::of(self.node_name, &nodes.list()),
@@ -105,9 +112,16 @@ impl ServiceLb<'_> {
         }
     }
 
-    /// The wanted ports that no Service can have. Of several causes the last counts, so the most telling is last.
-    fn taken(&self, state: &State) -> BTreeMap<Port, Conflict> {
-        let mut taken = state.sockets.taken.clone();
+    /// Those that a Service's status may list.
+    fn addresses(&self, node: Option<&Node>) -> Vec<IpAddr> {
+        let listed = node.and_then(|node| node.status.as_ref()?.addresses.as_ref()).into_iter().flatten();
+        let addresses = listed.filter_map(|listed| listed.address.parse().ok());
+        addresses.filter(|address| !self.untranslated.contains(address)).collect()
+    }
+
+    /// The wanted ports that something else has; the most specific cause is last.
+    fn conflicts(&self, state: &State) -> Vec<(Port, Conflict)> {
+        let mut taken = Vec::from_iter(state.sockets.taken.clone());
         taken.extend(state.host_ports.iter().flat_map(HostPorts::taken));
         for (key, service) in &state.services {
             let contested = node_ports(service).filter(|port| state.sockets.wanted.contains(port));
@@ -120,18 +134,21 @@ impl ServiceLb<'_> {
 
     /// Records the refusals that are new, or were last recorded long ago.
     fn record(&self, refused: Vec<(Arc<Service>, Refusal)>, mut before: Recorded) -> Recorded {
+        let mut bursts = BTreeMap::<String, usize>::new();
         let record = |(service, refusal): (Arc<Service>, Refusal)| {
             let known = before.remove(service.uid());
             let known = known.filter(|(old, at)| *old == refusal && at.elapsed() < EVENT_PERIOD);
-            let recorded = known.unwrap_or_else(|| {
+            let recorded = known.or_else(|| {
+                let left = bursts.entry(service.namespace().to_owned()).or_insert(MAX_BURST);
+                *left = left.checked_sub(1)?;
                 tracing::warn!(service = %service.key(), cause = %refusal, "not serving a load balancer");
                 let message = format!("Node {} does not serve this load balancer: {refusal}", self.node_name);
                 self.recorder.warning(&service.versioned_reference(), "PortUnavailable", message);
-                (refusal, Instant::now())
+                Some((refusal, Instant::now()))
             });
-            (service.uid().to_owned(), recorded)
+            Some((service.uid().to_owned(), recorded?))
         };
-        refused.into_iter().map(record).collect()
+        refused.into_iter().filter_map(record).collect()
     }
 }
 
@@ -145,9 +162,7 @@ struct State {
     /// Pods are watched only while a Service selects the node.
     host_ports: Option<HostPorts>,
     sockets: Sockets,
-    /// The annotation's entries of the served Services.
-    incumbents: BTreeSet<String>,
-    served_ports: BTreeSet<Port>,
+    served: Served,
     recorded: Recorded,
 }
 

@@ -1,6 +1,6 @@
 //! The hostPorts of the node's pods. Upstream: the scheduler's plugin `NodePorts`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use skiff_kube::core::{Container, Pod, PodSpec};
@@ -49,9 +49,11 @@ fn strip(pod: &mut Pod) {
     *pod = Pod { metadata, spec, status: None };
 }
 
-/// A load balancer does not listen on loopback, so hostPorts there do not count.
+/// Of the loopback addresses a load balancer has only 127.0.0.1, so hostPorts on the others do not count.
 fn of(pod: &Pod) -> impl Iterator<Item = Port> {
-    let is_loopback = |address: &str| address.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let is_loopback = |address: &str| {
+        address.parse().is_ok_and(|address: IpAddr| address.is_loopback() && address != Ipv4Addr::LOCALHOST)
+    };
     pod::containers(pod)
         .flat_map(|container| container.ports.iter().flatten())
         .filter(move |port| !port.host_ip.as_deref().is_some_and(is_loopback))
@@ -69,7 +71,7 @@ mod tests {
         let ports = |phase: &str| {
             let main = json!({"name": "a", "ports": [
                 {"containerPort": 1}, {"containerPort": 2, "hostPort": 80},
-                {"containerPort": 3, "hostPort": 81, "hostIP": "127.0.0.1"},
+                {"containerPort": 3, "hostPort": 81, "hostIP": "127.0.0.2"},
             ]});
             let sidecar =
                 json!({"name": "b", "ports": [{"containerPort": 4, "hostPort": 53, "protocol": "UDP"}]});

@@ -7,6 +7,7 @@ pub mod annotation;
 mod assignment;
 mod controller;
 mod host_ports;
+mod limits;
 mod port;
 mod sockets;
 

@@ -6,13 +6,13 @@ use std::net::IpAddr;
 use skiff_kube::ObjectKey;
 use skiff_kube::core::{Service, ServicePort};
 
-use crate::annotation::MAX_SERVICES;
+use crate::annotation::{MAX_PORTS, MAX_SERVICES};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
+    Tcp = 6,
+    Udp = 17,
+    Sctp = 132,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,14 +34,21 @@ impl Port {
     }
 }
 
-impl fmt::Display for Port {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let protocol = match self.protocol {
+impl Protocol {
+    pub(crate) const ALL: [Protocol; 3] = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
             Protocol::Tcp => "TCP",
             Protocol::Udp => "UDP",
             Protocol::Sctp => "SCTP",
-        };
-        write!(f, "{}/{protocol}", self.number)
+        }
+    }
+}
+
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.protocol.name())
     }
 }
 
@@ -66,7 +73,7 @@ pub(crate) fn node_ports(service: &Service) -> impl Iterator<Item = Port> {
 /// Why a Service cannot have a port.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Conflict {
-    #[error("is reserved for SSH and the cluster's own components")]
+    #[error("is reserved for the cluster's own components")]
     Reserved,
     #[error("is a node port of Service {0}")]
     NodePort(ObjectKey),
@@ -74,7 +81,7 @@ pub(crate) enum Conflict {
     HostPort(ObjectKey),
     #[error("is bound by a process of the host, on {0}")]
     Bound(IpAddr),
-    #[error("is served for the older Service {0}")]
+    #[error("is served for Service {0}")]
     LoadBalancer(ObjectKey),
     #[error("may be bound: cannot read the host's sockets: {0}")]
     Unknown(String),
@@ -85,6 +92,6 @@ pub(crate) enum Conflict {
 pub(crate) enum Refusal {
     #[error("port {0} {1}")]
     Port(Port, Conflict),
-    #[error("it serves {MAX_SERVICES} older Services, which is the limit")]
+    #[error("the limit is {MAX_SERVICES} Services with {MAX_PORTS} ports, and its namespace asks for most")]
     TooMany,
 }

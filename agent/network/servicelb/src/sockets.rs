@@ -1,22 +1,14 @@
-//! The ports that processes of the host have bound, from `/proc/net`.
+//! The ports that processes of the host have bound at the node's addresses.
 //!
 //! A trial bind would not do: it also fails for a listener on loopback, such as systemd-resolved's on port 53.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::net::IpAddr;
 
-use crate::port::{Conflict, Port, Protocol};
+use skiff_nftables::sockets::{Listener, listeners};
 
-const TABLES: [(Protocol, &str); 4] = [
-    (Protocol::Tcp, "/proc/net/tcp"),
-    (Protocol::Tcp, "/proc/net/tcp6"),
-    (Protocol::Udp, "/proc/net/udp"),
-    (Protocol::Udp, "/proc/net/udp6"),
-];
-const TCP_LISTEN: &str = "0A";
-const UDP_UNCONNECTED: &str = "07";
+use crate::port::{Conflict, Port, Protocol};
 
 type Bound = BTreeMap<Port, IpAddr>;
 
@@ -31,11 +23,16 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    /// Reads the kernel's tables. Sockets on loopback and on `ignored` are in no load balancer's way.
-    pub(crate) async fn scan(&mut self, wanted: BTreeSet<Port>, served: &BTreeSet<Port>, ignored: &[IpAddr]) {
+    /// Reads the kernel's tables. The service proxy leaves a socket on any other of the host's addresses alone.
+    pub(crate) async fn scan(
+        &mut self,
+        wanted: BTreeSet<Port>,
+        served: &BTreeSet<Port>,
+        addresses: Vec<IpAddr>,
+    ) {
         self.wanted.clone_from(&wanted);
-        let ignored = ignored.to_vec();
-        let bound = tokio::task::spawn_blocking(move || read_all(&wanted, &ignored)).await;
+        let bound =
+            tokio::task::spawn_blocking(move || Ok(conflicts(listeners()?, &wanted, &addresses))).await;
         self.update(bound.unwrap_or_else(|error| Err(io::Error::other(error))), served);
     }
 
@@ -58,68 +55,22 @@ impl Sockets {
     }
 }
 
-fn read_all(wanted: &BTreeSet<Port>, ignored: &[IpAddr]) -> io::Result<Bound> {
+fn conflicts(listeners: BTreeSet<Listener>, wanted: &BTreeSet<Port>, addresses: &[IpAddr]) -> Bound {
     let mut bound = Bound::new();
-    for (protocol, path) in TABLES {
-        if wanted.iter().all(|port| port.protocol != protocol) {
-            continue;
-        }
-        let found = match File::open(path) {
-            // The kernel has no IPv6.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && path.ends_with('6') => continue,
-            file => file.and_then(|file| read(BufReader::new(file), protocol, wanted, ignored)),
-        };
-        for (port, address) in found.map_err(|error| io::Error::other(format!("{path}: {error}")))? {
+    for Listener { protocol, port: number, address } in listeners {
+        let protocol = Protocol::ALL.into_iter().find(|known| *known as u8 == protocol);
+        if let Some(port) = protocol.map(|protocol| Port { protocol, number })
+            && wanted.contains(&port)
+            && (address.is_unspecified() || addresses.contains(&address))
+        {
             bound.entry(port).or_insert(address);
         }
     }
-    Ok(bound)
-}
-
-fn read(
-    table: impl BufRead,
-    protocol: Protocol,
-    wanted: &BTreeSet<Port>,
-    ignored: &[IpAddr],
-) -> io::Result<Bound> {
-    let mut bound = Bound::new();
-    for line in table.lines().skip(1) {
-        let line = line?;
-        let (address, number, state) =
-            parse_row(&line).ok_or_else(|| io::Error::other(format!("unexpected row {line:?}")))?;
-        match (protocol, state) {
-            (Protocol::Tcp, TCP_LISTEN) | (Protocol::Udp, UDP_UNCONNECTED) => {}
-            // The kernel lists all listeners before the connections, of which there may be very many.
-            (Protocol::Tcp, _) => break,
-            _ => continue,
-        }
-        let port = Port { protocol, number };
-        if wanted.contains(&port) && !address.is_loopback() && !ignored.contains(&address) {
-            bound.entry(port).or_insert(address);
-        }
-    }
-    Ok(bound)
-}
-
-/// The local address, the local port and the state. An address is printed as 32-bit words in the host's byte order.
-fn parse_row(line: &str) -> Option<(IpAddr, u16, &str)> {
-    let mut fields = line.split_ascii_whitespace();
-    let ((address, port), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
-    let mut bytes = Vec::with_capacity(16);
-    for start in (0..address.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let address = match <[u8; 4]>::try_from(&*bytes) {
-        Ok(v4) => IpAddr::from(v4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(&*bytes).ok()?).to_canonical(),
-    };
-    Some((address, u16::from_str_radix(port, 16).ok()?, state))
+    bound
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, UdpSocket};
-
     use super::*;
 
     fn port(protocol: Protocol, number: u16) -> Port {
@@ -127,31 +78,14 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_tables_show_wildcard_sockets_but_not_loopback_or_ignored_ones() {
-        let (tcp, udp) = (TcpListener::bind("0.0.0.0:0").unwrap(), UdpSocket::bind("0.0.0.0:0").unwrap());
-        let loopback = TcpListener::bind("127.0.0.53:0").unwrap();
-        let open = [(Protocol::Tcp, tcp.local_addr()), (Protocol::Udp, udp.local_addr())]
-            .map(|(protocol, address)| port(protocol, address.unwrap().port()));
-        let local = port(Protocol::Tcp, loopback.local_addr().unwrap().port());
-        let wanted = open.into_iter().chain([local]).collect();
-        let any = IpAddr::from([0; 4]);
-        assert_eq!(read_all(&wanted, &[]).unwrap(), open.map(|port| (port, any)).into());
-        assert_eq!(read_all(&wanted, &[any]).unwrap(), Bound::new());
-    }
-
-    #[test]
-    #[cfg(target_endian = "little")]
-    fn rows_of_both_families_are_read() {
-        let table = "header\n\
-            0: 0000000000000000FFFF00000100007F:0001 00000000000000000000000000000000:0000 07 0\n\
-            1: 000000FD000000000000000005000000:0002 00000000000000000000000000000000:0000 07 0\n\
-            2: 01004D0A:0003 02004D0A:0035 01 0\n\
-            3: 01004D0A:0004 00000000:0000 07 0\n";
-        let wanted = (1..=4).map(|number| port(Protocol::Udp, number)).collect();
-        let bound = read(table.as_bytes(), Protocol::Udp, &wanted, &[]).unwrap();
-        let shown: Vec<_> = bound.iter().map(|(port, address)| format!("{port} {address}")).collect();
-        assert_eq!(shown, ["2/UDP fd00::5", "4/UDP 10.77.0.1"]);
-        assert!(read("header\n0: 7F:1 0:0 07\n".as_bytes(), Protocol::Udp, &wanted, &[]).is_err());
+    fn only_sockets_on_all_addresses_or_on_the_nodes_conflict() {
+        let addresses =
+            ["0.0.0.0", "::", "10.77.0.1", "192.168.122.1", "127.0.0.53"].map(|ip| ip.parse().unwrap());
+        let listeners = (1..).zip(addresses).map(|(port, address)| Listener { protocol: 17, port, address });
+        let wanted =
+            (1..=5).flat_map(|number| Protocol::ALL.map(|protocol| port(protocol, number))).collect();
+        let bound = conflicts(listeners.collect(), &wanted, &addresses[2..3]);
+        assert_eq!(Vec::from_iter(bound.keys().map(Port::to_string)), ["1/UDP", "2/UDP", "3/UDP"]);
     }
 
     #[test]

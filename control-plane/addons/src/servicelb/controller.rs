@@ -80,12 +80,12 @@ impl StatusController {
     }
 
     fn node_changed(event: &WatchEvent<Node>) -> Vec<ObjectKey> {
-        let [old, new] =
+        let [mut old, mut new] =
             [&event.old, &event.new].map(|node| node.as_ref().map(Offer::of).unwrap_or_default());
-        if old == new {
-            return Vec::new();
-        }
-        old.services.union(&new.services).filter_map(|entry| annotation::key_of(entry)).collect()
+        let (before, after) = (std::mem::take(&mut old.services), std::mem::take(&mut new.services));
+        // Unless the addresses have changed, only the Services that came or went are affected.
+        let changed = if old == new { &before ^ &after } else { &before | &after };
+        changed.iter().filter_map(|entry| annotation::key_of(entry)).collect()
     }
 
     fn slice_changed(&self, event: &WatchEvent<EndpointSlice>) -> Vec<ObjectKey> {

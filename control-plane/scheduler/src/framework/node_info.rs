@@ -7,6 +7,7 @@ use serde::Deserialize;
 use skiff_kube::core::{ContainerImage, Node, Taint};
 use skiff_kube::scheduling::nodeaffinity::NodeLabels;
 use skiff_kube::{Cached, Error, ResourceList};
+use skiff_servicelb::annotation::Served;
 
 use super::{PodInfo, Resources};
 
@@ -22,6 +23,8 @@ pub(crate) struct NodeInfo {
     pub(crate) allocatable: Resources,
     /// The sizes of its images, by name.
     pub(crate) image_sizes: HashMap<String, i64>,
+    /// What the service load balancer serves on it.
+    pub(crate) load_balancers: Arc<Served>,
     pub(crate) requested: Resources,
     /// The same with defaults for pods without requests, for scores.
     pub(crate) non_zero_requested: Resources,
@@ -47,6 +50,7 @@ struct MetadataOnly {
 #[derive(Default, Deserialize)]
 struct Metadata {
     labels: Option<BTreeMap<String, String>>,
+    annotations: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -74,12 +78,14 @@ impl NodeInfo {
         let same_labels = |old: &Cached<Node>| {
             old.project::<MetadataOnly>().is_ok_and(|old| old.metadata.labels == metadata.labels)
         };
+        let served = Served::parse(|key| metadata.annotations.as_ref()?.get(key).map(String::as_str));
         let unchanged = self.taints == taints
+            && *self.load_balancers == served
             && self.unschedulable == unschedulable
             && self.allocatable == allocatable
             && self.node.as_ref().is_some_and(same_labels);
         (self.taints, self.unschedulable, self.allocatable) = (taints, unschedulable, allocatable);
-        self.node = Some(node.clone());
+        (self.node, self.load_balancers) = (Some(node.clone()), Arc::new(served));
         let sizes = |image: ContainerImage| {
             image.names.into_iter().flatten().map(move |name| (name, image.size_bytes.unwrap_or(0)))
         };
