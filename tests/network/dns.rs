@@ -3,13 +3,14 @@
 use std::error::Error;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::Name;
 use hickory_proto::rr::RecordType::{self, A, AAAA, PTR, SRV};
 use serde_json::json;
-use skiff_testbed::{Netns, Options, Protocol, eventually, expect_eq, mock_resolver, require, text};
+use skiff_testbed::{Netns, Node, Options, Protocol, eventually, expect_eq, mock_resolver, require, text};
 
 use crate::shared::{self, cluster_ips};
 
@@ -175,6 +176,89 @@ fn other_names_are_forwarded_and_the_config_map_changes_that() {
 
     cluster.api.delete(&format!("{config_maps}/skiff-dns"));
     wait_for(&pod, &plain);
+
+    let data = json!({
+        "a.override": format!("rewrite name api.test {API}\nautopath @kubernetes"),
+        "a.server": format!("corp.test:53 {{\n log\n forward . {corp}\n}}"),
+    });
+    cluster.api.create(config_maps, &json!({"metadata": {"name": "coredns-custom"}, "data": data}));
+    wait_for(&pod, &[("www.corp.test", A, "192.0.2.2"), ("api.test", A, "10.43.0.1")]);
+    eventually("the plugin is reported, and the query logged", || {
+        let events =
+            "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.name%3Dcoredns-custom";
+        let events = json!(cluster.api.list(events)?).to_string();
+        require(events.contains("key a.override, line 2: the built-in DNS does not implement"), events)?;
+        require(ns.node.log().contains("name=www.corp.test. kind=A rcode=NoError"), "no line in the log")
+    });
+    cluster.api.delete(&format!("{config_maps}/coredns-custom"));
+    wait_for(&pod, &plain);
+}
+
+fn dns_processes(node: &Node) -> Vec<u32> {
+    let processes = node.host.processes().into_iter();
+    processes.filter(|process| process.arguments == ["skiff-dns"]).map(|process| process.pid).collect()
+}
+
+/// Waits until a node has one DNS process, other than `former`.
+#[track_caller]
+fn wait_replaced(node: &Node, former: u32) -> u32 {
+    eventually("a new DNS process is alone", || match dns_processes(node)[..] {
+        [pid] if pid != former => Ok(pid),
+        ref pids => Err(format!("{pids:?}")),
+    })
+}
+
+/// Every start replaces the DNS process with one of its own binary, so a restart takes the steps of an upgrade.
+#[test]
+fn no_query_is_lost_while_the_only_node_is_stopped_killed_or_restarted() {
+    let cluster = shared::start(Options { agents: 0, ..shared::three_hosts(&[]) });
+    mock_resolver(&cluster.lab, 53, [192, 0, 2, 1].into());
+    let (node, ns) = (cluster.server(), cluster.namespace("dns-restart"));
+    let pod = ns.run_pod("client", "{}").netns();
+    // Newer than the saved copy.
+    let create = |name: &str| {
+        let address = cluster_ips(&ns.create_object("Service", name, "spec: {ports: [{port: 80}]}"))[0];
+        let (name, address) = (format!("{name}.{}.svc.cluster.local", ns.name), address.to_string());
+        wait_for(&pod, &[(&name, A, &address)]);
+        (name, address)
+    };
+    let ((name, address), rounds) = (create("first"), AtomicUsize::new(0));
+    let assert_progress = || {
+        let before = rounds.load(Ordering::SeqCst);
+        eventually("queries go on", || require(rounds.load(Ordering::SeqCst) > before + 5, "too few"));
+    };
+    let mut process = wait_replaced(node, 0);
+    std::thread::scope(|scope| {
+        let faults = scope.spawn(|| {
+            for signal in ["KILL", "TERM"] {
+                node.end(signal);
+                assert_progress();
+                node.start();
+                process = wait_replaced(node, process);
+                eventually("the server is ready", || cluster.api.raw("/readyz"));
+                create(&signal.to_lowercase());
+            }
+        });
+        while !faults.is_finished() {
+            let uncached = format!("www.{}.test", rounds.fetch_add(1, Ordering::SeqCst));
+            for case in
+                [(&*name, A, &*address), (&uncached, A, "192.0.2.1"), ("no.cluster.local", A, "NXDomain")]
+            {
+                check(&pod, case, TIMEOUT).unwrap();
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    });
+    println!("{} queries", 12 * rounds.into_inner());
+
+    node.host.end(process, "KILL");
+    check(&pod, (&name, A, &address), TIMEOUT).unwrap();
+    wait_replaced(node, process);
+    create("last");
+    drop(ns);
+    node.end("TERM");
+    node.start_with(&["--disable=coredns"]);
+    eventually("the process has exited", || expect_eq(dns_processes(node).len(), 0));
 }
 
 #[test]
@@ -211,6 +295,7 @@ fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_a
         }
     }
     node.end("KILL");
+    node.host.end(wait_replaced(node, 0), "KILL");
     node.start();
     wait_for(&pod, &[api]);
     // Or dropping the namespace waits for the server.
@@ -231,6 +316,7 @@ fn a_server_without_a_quorum_answers_its_pods_also_after_a_restart() {
     other.end("KILL");
     check(&pod, api, TIMEOUT).unwrap();
     server.end("KILL");
+    server.host.end(wait_replaced(server, 0), "KILL");
     server.start();
     wait_for(&pod, &[api]);
 

@@ -1,7 +1,5 @@
 //! Three servers that are nodes, and an agent, under steady requests and writes: each server is killed and cut off
 //! in turn, and then the cluster is restored from a snapshot. The pods serve throughout.
-//!
-//! A node's DNS is part of Skiff's process, so while that is down the node's own client uses the cluster IP.
 
 mod site;
 mod traffic;
@@ -63,7 +61,6 @@ impl<'a> Drill<'a> {
     }
 
     fn stop(&self, server: usize, signal: &str) {
-        *self.clients[server].by_name.lock() = false;
         self.ns.cluster.servers[server].end(signal);
     }
 
@@ -74,7 +71,6 @@ impl<'a> Drill<'a> {
             self.ns.api.raw_at(site.node, "/readyz")
         });
         site.wait_dns("web", Some(cluster_ips(&self.workloads.web)[0]));
-        *self.clients[server].by_name.lock() = true;
     }
 
     /// While a server is away, the others take writes and the other nodes see them. It catches up after `heal`.

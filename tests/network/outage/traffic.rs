@@ -68,22 +68,19 @@ pub(super) struct Client {
     name: String,
     netns: Netns,
     address: SocketAddr,
-    /// Whether it looks the address up each time. Locked during a lookup.
-    pub(super) by_name: Mutex<bool>,
+    /// Whether it looks the address up each time.
+    by_name: bool,
     served: AtomicUsize,
     failures: Mutex<Vec<String>>,
 }
 
 impl Client {
     pub(super) fn new(name: String, netns: Netns, address: SocketAddr, by_name: bool) -> Client {
-        let by_name = Mutex::new(by_name);
         Client { name, netns, address, by_name, served: AtomicUsize::new(0), failures: Mutex::default() }
     }
 
     fn request(&self, ns: &Namespace<'_>) -> Result<(), String> {
-        let by_name = self.by_name.lock();
-        let ip = if *by_name { lookup(ns, "web", ANSWER)?.ok_or("NXDOMAIN")? } else { self.address.ip() };
-        drop(by_name);
+        let ip = if self.by_name { lookup(ns, "web", ANSWER)?.ok_or("NXDOMAIN")? } else { self.address.ip() };
         let body = page((ip, self.address.port()), "/")?;
         require(body == "hello", body)
     }

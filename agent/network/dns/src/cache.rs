@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::forward::Key;
 use crate::wire::Answer;
 
-const MAX_TTL: u32 = 30;
+pub(crate) const MAX_TTL: u32 = 30;
 /// How long a failure is kept (RFC 9520). This also ends a query that comes back to us in a loop.
 const FAILURE_TTL: Duration = Duration::from_secs(1);
 pub(crate) const MAX_BYTES: usize = 2 << 20;

@@ -12,7 +12,7 @@ use crate::forward::{MAX_SERVERS, Servers, is_own};
 use crate::{PORT, name};
 
 /// Names, rewrites, stub domains and client CIDRs together.
-const MAX_ENTRIES: usize = 20_000;
+pub(crate) const MAX_ENTRIES: usize = 20_000;
 /// Characters of a word that a message repeats.
 const MAX_QUOTED: usize = 80;
 
@@ -31,6 +31,8 @@ pub(crate) enum Mistake {
     UnknownKey(String),
     #[error("key {0} is in binaryData, which is not read; save the file as UTF-8")]
     Binary(String),
+    #[error("key {0} has no effect: it ends in neither .override nor .server")]
+    NotImported(String),
 }
 
 /// What is wrong with a line.
@@ -50,6 +52,16 @@ pub(crate) enum Cause {
     TooManyServers,
     #[error("the ConfigMap has more than {MAX_ENTRIES} entries; the rest is ignored")]
     TooManyEntries,
+    #[error("more than {0} {1}")]
+    Limit(usize, &'static str),
+    #[error("unexpected {0}")]
+    Unexpected(char),
+    #[error("the root zone has the default server block; add to it with a key that ends in .override")]
+    RootZone,
+    #[error(
+        "the built-in DNS does not implement {0:?}; to run CoreDNS, start the servers with --cluster-dns-provider=coredns"
+    )]
+    Unsupported(String),
 }
 
 /// The parsed ConfigMap.
@@ -136,6 +148,10 @@ impl Custom {
         (custom, mistakes)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries == 0
+    }
+
     pub(crate) fn host(&self, key: &str, shortest: usize) -> Option<&[IpAddr]> {
         self.hosts.get(key, shortest).map(|(addresses, _)| &**addresses)
     }
@@ -167,7 +183,7 @@ impl Custom {
         if self.entries > MAX_ENTRIES { Err(Cause::TooManyEntries) } else { Ok(()) }
     }
 
-    fn add_host(&mut self, words: &[&str]) -> Result<(), Cause> {
+    pub(crate) fn add_host(&mut self, words: &[&str]) -> Result<(), Cause> {
         let [address, names @ ..] = words else { return Ok(()) };
         let address: IpAddr = address.parse().map_err(|_| invalid(address, "an IP address"))?;
         if names.is_empty() {
@@ -229,7 +245,11 @@ impl Custom {
     }
 }
 
-fn invalid(word: &str, expected: &'static str) -> Cause {
+pub(crate) fn unsupported(words: &[&str]) -> Cause {
+    Cause::Unsupported(words.join(" ").chars().take(MAX_QUOTED).collect())
+}
+
+pub(crate) fn invalid(word: &str, expected: &'static str) -> Cause {
     Cause::Invalid { word: word.chars().take(MAX_QUOTED).collect(), expected }
 }
 
@@ -240,7 +260,7 @@ fn pattern(word: &str) -> Result<Pattern, Cause> {
 }
 
 /// `known`, followed by the servers that `words` name.
-fn servers(known: &[SocketAddr], words: &[&str], own: &[IpAddr]) -> Result<Servers, Cause> {
+pub(crate) fn servers(known: &[SocketAddr], words: &[&str], own: &[IpAddr]) -> Result<Servers, Cause> {
     if known.len() + words.len() > MAX_SERVERS {
         return Err(Cause::TooManyServers);
     }

@@ -30,7 +30,8 @@ pub(crate) async fn exchange(server: SocketAddr, key: &Key) -> Result<(Vec<u8>, 
     let mut edns = true;
     loop {
         let query = query(key, edns);
-        let packet = match over_udp(server, &query).await? {
+        let datagram = if key.force_tcp { None } else { over_udp(server, &query).await? };
+        let packet = match datagram {
             Some(packet) => packet,
             None => Box::pin(over_tcp(server, &query)).await?,
         };

@@ -32,6 +32,19 @@ const PENALTY: Duration = Duration::from_secs(30);
 /// Upstream servers, in order of preference.
 pub(crate) type Servers = Arc<[SocketAddr]>;
 
+/// Where a name is forwarded.
+#[derive(Default)]
+pub(crate) struct Upstream {
+    pub(crate) servers: Servers,
+    pub(crate) force_tcp: bool,
+}
+
+impl From<&Servers> for Upstream {
+    fn from(servers: &Servers) -> Upstream {
+        Upstream { servers: servers.clone(), force_tcp: false }
+    }
+}
+
 /// Whether a server is at one of the cluster DNS addresses.
 pub(crate) fn is_own(server: SocketAddr, own: &[IpAddr]) -> bool {
     own.contains(&server.ip().to_canonical())
@@ -41,6 +54,7 @@ pub(crate) fn is_own(server: SocketAddr, own: &[IpAddr]) -> bool {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
     pub(crate) servers: Servers,
+    pub(crate) force_tcp: bool,
     pub(crate) name: Name,
     pub(crate) kind: RecordType,
     pub(crate) dnssec_ok: bool,
@@ -48,9 +62,10 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    pub(crate) fn new(servers: Servers, name: &Name, kind: RecordType, request: &Request) -> Key {
+    pub(crate) fn new(upstream: Upstream, name: &Name, kind: RecordType, request: &Request) -> Key {
         let (dnssec_ok, checking_disabled) = (request.dnssec_ok, request.metadata.checking_disabled);
-        Key { servers, name: name.clone(), kind, dnssec_ok, checking_disabled }
+        let Upstream { servers, force_tcp } = upstream;
+        Key { servers, force_tcp, name: name.clone(), kind, dnssec_ok, checking_disabled }
     }
 }
 
@@ -64,13 +79,13 @@ pub(crate) struct Forwarder {
 }
 
 /// A share in a flight. The flight ends with its outcome, or when nobody waits for it any more.
-struct Passenger<'a> {
+struct InflightWaiter<'a> {
     forwarder: &'a Forwarder,
     key: &'a Key,
     flight: Arc<OnceCell<Entry>>,
 }
 
-impl Drop for Passenger<'_> {
+impl Drop for InflightWaiter<'_> {
     fn drop(&mut self) {
         let mut flights = self.forwarder.flights.lock();
         let over = self.flight.initialized() || Arc::strong_count(&self.flight) == 2;
@@ -89,13 +104,13 @@ impl Forwarder {
     /// SERVFAIL if no server answers in time.
     pub(crate) async fn ask(&self, key: &Key) -> Answer {
         let flight = self.flights.lock().entry(key.clone()).or_default().clone();
-        let passenger = Passenger { forwarder: self, key, flight };
+        let waiter = InflightWaiter { forwarder: self, key, flight };
         let fetch = || async {
             let entry = self.fetch(key).await.unwrap_or_else(Entry::failure);
             self.cache.lock().insert(key.clone(), entry.clone());
             entry
         };
-        passenger.flight.get_or_init(fetch).await.answer()
+        waiter.flight.get_or_init(fetch).await.answer()
     }
 
     async fn fetch(&self, key: &Key) -> Option<Entry> {

@@ -9,10 +9,15 @@ use parking_lot::Mutex;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A limit overall, and a lower one for each client, so that one cannot shut out the others.
+/// More than a node has pods.
+pub(crate) const GUARANTEED_CLIENTS: usize = 256;
+
+/// A limit overall, and a lower one for each client. Once some clients have reached the overall one together, each
+/// other still gets its guaranteed share.
 pub(crate) struct Limit {
     overall: usize,
     per_client: usize,
+    guaranteed: usize,
     held: Mutex<Held>,
 }
 
@@ -25,17 +30,23 @@ struct Held {
 /// One unit of a [`Limit`], until it is dropped.
 pub(crate) struct Permit {
     limit: Arc<Limit>,
-    client: IpAddr,
+    pub(crate) client: IpAddr,
 }
 
 impl Limit {
-    pub(crate) fn new(overall: usize, per_client: usize) -> Arc<Limit> {
-        Arc::new(Limit { overall, per_client, held: Mutex::default() })
+    pub(crate) fn new(overall: usize, per_client: usize, guaranteed: usize) -> Arc<Limit> {
+        Arc::new(Limit { overall, per_client, guaranteed, held: Mutex::default() })
+    }
+
+    pub(crate) fn is_unused(&self) -> bool {
+        self.held.lock().overall == 0
     }
 
     pub(crate) fn acquire(self: &Arc<Self>, client: IpAddr) -> Option<Permit> {
         let mut held = self.held.lock();
-        if held.overall >= self.overall || held.by_client.get(&client) >= Some(&self.per_client) {
+        let own = held.by_client.get(&client).copied().unwrap_or(0);
+        let reserve = if own < self.guaranteed { GUARANTEED_CLIENTS * self.guaranteed } else { 0 };
+        if held.overall >= self.overall + reserve || own >= self.per_client {
             return None;
         }
         held.overall += 1;

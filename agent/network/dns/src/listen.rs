@@ -1,11 +1,11 @@
 //! Makes the node answer at the cluster DNS addresses, and repairs what somebody removes.
 //!
-//! Queries are served on a thread of their own: a flood takes no time from the kubelet or the API server, and
-//! their load delays no answer.
+//! Queries are served by a process of their own, or else a thread: a flood takes no time from the kubelet or the API
+//! server, and their load delays no answer.
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,14 @@ use std::time::Duration;
 use hickory_proto::op::{Message, MessageType, OpCode};
 use skiff_health::{Area, Check};
 use skiff_nftables::{CommandError, Nft, delete_table};
-use socket2::{Domain, Socket, Type};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::process::{child, handover};
 use crate::resolver::Resolver;
 use crate::server::Server;
+use crate::sockets::Sockets;
 use crate::{PORT, blocking, route, rules};
 
 /// Our sockets take the first free one. They are unassigned, and privileged, so that no user's process gets the
@@ -28,11 +29,8 @@ const PORTS: RangeInclusive<u16> = 290..=299;
 /// How often routes and rules are checked, and a failure is retried.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes of datagrams that may wait in each direction, as far as the host allows.
-const UDP_BUFFER: usize = 1 << 20;
-/// The same for each connection, whose buffers would otherwise grow to megabytes.
-const TCP_BUFFER: usize = 64 << 10;
-const BACKLOG: i32 = 256;
+/// The pause before a server that has stopped is started again.
+const RESTART_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ListenError {
@@ -49,8 +47,12 @@ pub(crate) enum ListenError {
 }
 
 /// Serves until it is dropped. `report` gets each new cause for which an address is not served.
-pub(crate) async fn keep(resolver: &Arc<Resolver>, report: impl Fn(String)) -> Infallible {
-    let mut listener = Listener::new(resolver.clone());
+pub(crate) async fn keep(
+    resolver: &Arc<Resolver>,
+    inherited: Vec<Sockets>,
+    report: impl Fn(String),
+) -> Infallible {
+    let mut listener = Listener { sockets: inherited, ..Listener::new(resolver.clone()) };
     let mut reported = Vec::new();
     let check = Check::new(Area::Node);
     loop {
@@ -61,7 +63,10 @@ pub(crate) async fn keep(resolver: &Arc<Resolver>, report: impl Fn(String)) -> I
         }
         check.set(problems.iter().map(|problem| format!("pods may have no DNS: {problem}")));
         reported = problems;
-        sleep(CHECK_INTERVAL).await;
+        if let Ok(error) = timeout(CHECK_INTERVAL, listener.stopped()).await {
+            tracing::warn!(%error, "cluster DNS: the server has stopped; restarting it");
+            sleep(RESTART_PAUSE).await;
+        }
     }
 }
 
@@ -73,22 +78,28 @@ pub(crate) async fn remove() -> Result<(), ListenError> {
     Ok(())
 }
 
+/// What answers at the sockets.
+enum Serving {
+    /// The task that is connected to it.
+    Process(JoinSet<io::Error>),
+    /// It ends when this is dropped.
+    Thread(oneshot::Receiver<io::Error>),
+}
+
 pub(crate) struct Listener {
     resolver: Arc<Resolver>,
     /// `None` until it has been looked for.
     nft: Option<Option<Nft>>,
-    /// The addresses of our sockets.
-    bound: Vec<SocketAddr>,
-    /// Hands sockets to the serving thread, which ends when this is dropped.
-    thread: Option<tokio::sync::mpsc::Sender<(UdpSocket, TcpListener)>>,
-    /// Whether the table has been written for `bound`.
+    sockets: Vec<Sockets>,
+    serving: Option<Serving>,
+    /// Whether the table has been written for `sockets`.
     written: bool,
     pruned: bool,
 }
 
 impl Listener {
     pub(crate) fn new(resolver: Arc<Resolver>) -> Listener {
-        Listener { resolver, nft: None, bound: Vec::new(), thread: None, written: false, pruned: false }
+        Listener { resolver, nft: None, sockets: Vec::new(), serving: None, written: false, pruned: false }
     }
 
     /// Does whatever is missing. An address that fails holds up no other.
@@ -97,22 +108,22 @@ impl Listener {
         if self.nft.is_none() {
             self.nft = Some(blocking(Nft::find).await);
         }
-        if self.thread.as_ref().is_some_and(|thread| thread.is_closed()) {
-            errors.push(ListenError::Thread(io::Error::other("it has ended")));
-            (self.thread, self.bound) = (None, Vec::new());
-        }
         let mut routed = Vec::new();
         for &address in &addresses {
-            if !self.bound.iter().any(|bound| bound.ip() == address) {
-                errors.extend(self.listen(address).await.err());
+            if !self.sockets.iter().any(|pair| pair.address.ip() == address) {
+                errors.extend(self.listen(address).err());
             }
             match route::add(address).await {
                 Ok(()) => routed.push(address),
                 Err(error) => errors.push(ListenError::AddRoute(address, error)),
             }
         }
+        if self.serving.is_none() && !self.sockets.is_empty() {
+            self.serving = self.start().await.map_err(|error| errors.push(ListenError::Thread(error))).ok();
+        }
         if let Some(Some(nft)) = &self.nft {
-            let probed = self.bound.iter().map(SocketAddr::ip).find(|address| routed.contains(address));
+            let bound: Vec<_> = self.sockets.iter().map(|pair| pair.address).collect();
+            let probed = bound.iter().map(SocketAddr::ip).find(|address| routed.contains(address));
             if let (true, Some(address)) = (self.written, probed)
                 && !self.is_redirected(address).await
             {
@@ -123,7 +134,7 @@ impl Listener {
                 self.written = false;
             }
             if !self.written {
-                let written = nft.apply(&rules::script(&self.bound)).await;
+                let written = rules::write(nft, &bound).await;
                 self.written = written.map_err(|error| errors.push(error.into())).is_ok();
             }
         }
@@ -134,27 +145,49 @@ impl Listener {
         errors
     }
 
-    async fn listen(&mut self, address: IpAddr) -> Result<(), ListenError> {
+    fn listen(&mut self, address: IpAddr) -> Result<(), ListenError> {
         // Without nft, port 53 itself serves a host that has no other DNS server.
         let ports = if matches!(self.nft, Some(Some(_))) { PORTS } else { PORT..=PORT };
         let (mut at, last) = (SocketAddr::new(address, *ports.start()), *ports.end());
         let sockets = loop {
-            match bind(at) {
+            match Sockets::bind(at) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse && at.port() < last => {
                     at.set_port(at.port() + 1)
                 }
                 bound => break bound.map_err(|error| ListenError::Bind(at, error))?,
             }
         };
-        let thread = match self.thread.take() {
-            Some(thread) => thread,
-            None => start_thread(self.resolver.clone()).await.map_err(ListenError::Thread)?,
-        };
-        let _ = self.thread.insert(thread).send(sockets).await;
-        self.bound.push(at);
-        self.written = false;
-        tracing::info!(%address, "serving the cluster's DNS");
+        self.sockets.push(sockets);
+        (self.serving, self.written) = (None, false);
         Ok(())
+    }
+
+    async fn start(&self) -> io::Result<Serving> {
+        for pair in &self.sockets {
+            tracing::info!(address = %pair.address.ip(), "serving the cluster's DNS");
+        }
+        if let Some(path) = &self.resolver.config.control_socket {
+            match child::start(&self.resolver, &self.sockets).await {
+                Ok(task) => return Ok(Serving::Process(task)),
+                Err(error) => {
+                    tracing::warn!(%error, "cluster DNS: cannot start its process, so it stops when Skiff does")
+                }
+            }
+            handover::stop(path).await;
+        }
+        let sockets = self.sockets.iter().map(Sockets::try_clone).collect::<io::Result<_>>()?;
+        start_thread(self.resolver.clone(), sockets).map(Serving::Thread)
+    }
+
+    /// Waits until the server stops by itself. Cancel safe.
+    async fn stopped(&mut self) -> io::Error {
+        let error = match &mut self.serving {
+            Some(Serving::Process(task)) => child::ended(task).await,
+            Some(Serving::Thread(failure)) => failure.await.unwrap_or_else(io::Error::other),
+            None => std::future::pending().await,
+        };
+        self.serving = None;
+        error
     }
 
     /// Whether a query to port 53 reaches us, and not nobody or the host's own server. This costs less than running nft.
@@ -179,54 +212,20 @@ impl Listener {
     }
 }
 
-fn bind(at: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
-    let open = |kind: Type| {
-        let socket = Socket::new(Domain::for_address(at), kind, None)?;
-        socket.set_nonblocking(true)?;
-        // No interface has the address.
-        if at.is_ipv4() { socket.set_freebind_v4(true) } else { socket.set_freebind_v6(true) }?;
-        // For TCP this allows connections in TIME_WAIT; for UDP it would share the port.
-        socket.set_reuse_address(kind == Type::STREAM)?;
-        socket.bind(&at.into()).map(|()| socket)
-    };
-    let (udp, tcp) = (open(Type::DGRAM)?, open(Type::STREAM)?);
-    for (socket, bytes) in [(&udp, UDP_BUFFER), (&tcp, TCP_BUFFER)] {
-        socket.set_recv_buffer_size(bytes)?;
-        socket.set_send_buffer_size(bytes)?;
-    }
-    tcp.listen(BACKLOG)?;
-    Ok((udp.into(), tcp.into()))
-}
-
-async fn start_thread(
-    resolver: Arc<Resolver>,
-) -> io::Result<tokio::sync::mpsc::Sender<(UdpSocket, TcpListener)>> {
-    let (sender, mut sockets) = tokio::sync::mpsc::channel::<(UdpSocket, TcpListener)>(1);
-    let serve = async move {
-        let (server, mut tasks) = (Server::new(resolver), JoinSet::new());
-        loop {
-            let (udp, tcp) = tokio::select! {
-                Some(_panicked) = tasks.join_next() => return Ok(()),
-                sockets = sockets.recv() => match sockets {
-                    Some(sockets) => sockets,
-                    None => return io::Result::Ok(()),
-                },
-            };
-            tasks.spawn(server.clone().serve_udp(udp.try_into()?));
-            tasks.spawn(server.clone().serve_tcp(tcp.try_into()?));
-        }
-    };
-    let (started, start) = oneshot::channel();
+fn start_thread(resolver: Arc<Resolver>, sockets: Vec<Sockets>) -> io::Result<oneshot::Receiver<io::Error>> {
+    let (mut failed, failure) = oneshot::channel();
     std::thread::Builder::new().name("skiff-dns".to_owned()).spawn(move || {
-        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => {
-                drop(started);
-                if let Err(error) = runtime.block_on(serve) {
-                    tracing::warn!(%error, "cluster DNS: cannot serve a socket");
-                }
+        let server = Server::new(resolver);
+        let serve = async {
+            tokio::select! {
+                Err(error) = server.serve(&sockets) => Err(error),
+                () = failed.closed() => Ok(()),
             }
-            Err(error) => drop(started.send(error)),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        if let Err(error) = runtime.and_then(|runtime| runtime.block_on(serve)) {
+            let _ = failed.send(error);
         }
     })?;
-    start.await.map_or(Ok(sender), Err)
+    Ok(failure)
 }

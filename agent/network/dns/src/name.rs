@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
+use ipnet::IpNet;
 
-const MAX_NAME: usize = 253;
+pub(crate) const MAX_NAME: usize = 253;
 const MAX_LABEL: usize = 63;
 
 fn is_allowed(byte: u8) -> bool {
@@ -46,6 +47,20 @@ pub(crate) fn below<'a>(key: &'a str, domain: &str) -> Option<&'a str> {
 /// A key, and then each domain that it is in.
 pub(crate) fn suffixes(key: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(key), |key| Some(key.split_once('.')?.1))
+}
+
+/// The address whose reverse name a key is.
+pub(crate) fn reversed(key: &str) -> Option<IpAddr> {
+    let cidr = key.ends_with(".arpa").then(|| join(&[key])?.parse_arpa_name().ok())??;
+    (cidr.prefix_len() == cidr.max_prefix_len()).then(|| cidr.addr())
+}
+
+/// The keys of the reverse zones that make up a CIDR.
+pub(crate) fn reverse_zones(cidr: IpNet) -> impl Iterator<Item = String> {
+    let label_bits = if cidr.addr().is_ipv4() { 8 } else { 4 };
+    let labels = cidr.prefix_len().div_ceil(label_bits);
+    let subnets = cidr.subnets(labels * label_bits).into_iter().flatten();
+    subnets.map(move |subnet| key(&Name::from(subnet.network()).trim_to(usize::from(labels) + 2)))
 }
 
 /// An address as one label: `10-42-0-7` or `fd42--7`.

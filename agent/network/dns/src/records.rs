@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use skiff_kube::api::discovery::v1::EndpointSlice;
@@ -15,7 +16,7 @@ const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Records {
     services: BTreeMap<Box<str>, Service>,
-    /// By the key of their Service, which may come later.
+    /// By the key of their Service, which may come later; sorted by name.
     slices: BTreeMap<Box<str>, Vec<Slice>>,
     nodes: BTreeMap<Box<str>, Box<[IpAddr]>>,
     /// The key of each slice's Service.
@@ -25,7 +26,7 @@ pub(crate) struct Records {
     index: Index,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Service {
     /// Empty for a headless one.
     pub(crate) cluster_ips: Box<[IpAddr]>,
@@ -34,7 +35,7 @@ pub(crate) struct Service {
     publish_not_ready: bool,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Port {
     pub(crate) name: Box<str>,
     /// In lower case.
@@ -42,18 +43,35 @@ pub(crate) struct Port {
     pub(crate) number: u16,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
-struct Slice {
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Slice {
     name: Box<str>,
     ports: Box<[Port]>,
     endpoints: Box<[Endpoint]>,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Endpoint {
     pub(crate) address: IpAddr,
     pub(crate) hostname: Option<Box<str>>,
     ready: bool,
+}
+
+/// Names what one object adds.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum EntryKey {
+    Service(Box<str>),
+    /// The key of its Service, and its name.
+    Slice(Box<str>, Box<str>),
+    Node(Box<str>),
+}
+
+/// An [`EntryKey`] with its value; `None` deletes.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) enum Entry {
+    Service(Box<str>, Option<Service>),
+    Slice(Box<str>, Box<str>, Option<Slice>),
+    Node(Box<str>, Option<Box<[IpAddr]>>),
 }
 
 /// Counts, since several objects may give the same entry.
@@ -61,7 +79,7 @@ pub(crate) struct Endpoint {
 struct Index {
     namespaces: BTreeMap<Box<str>, i32>,
     /// Cluster IPs and endpoints, with the key of their Service.
-    addresses: BTreeMap<(IpAddr, Box<str>), i32>,
+    addresses: BTreeMap<(IpAddr, Arc<str>), i32>,
 }
 
 impl Index {
@@ -81,68 +99,94 @@ impl Index {
     }
 
     fn count_slice(&mut self, key: &str, slice: &Slice, by: i32) {
+        let key = Arc::<str>::from(key);
         for endpoint in &slice.endpoints {
-            Index::count(&mut self.addresses, (endpoint.address, key.into()), by);
+            Index::count(&mut self.addresses, (endpoint.address, key.clone()), by);
         }
     }
 }
 
-/// Each `set_` method takes `None` for an object that is gone, and tells whether any record changed.
+/// Each `set_` method takes `None` for an object that is gone, and returns the entries that changed.
 impl Records {
-    pub(crate) fn set_service(&mut self, key: &ObjectKey, service: Option<&core::Service>) -> bool {
-        let key: Box<str> = format!("{}.{}", key.name, key.namespace).into();
-        let new = service.and_then(Service::of);
-        if self.services.get(&key) == new.as_ref() {
-            return false;
+    pub(crate) fn get(&self, key: EntryKey) -> Entry {
+        match key {
+            EntryKey::Service(key) => Entry::Service(key.clone(), self.services.get(&key).cloned()),
+            EntryKey::Node(key) => Entry::Node(key.clone(), self.nodes.get(&key).cloned()),
+            EntryKey::Slice(owner, name) => {
+                let slices = self.slices.get(&owner).map_or(&[][..], Vec::as_slice);
+                let position = slices.binary_search_by(|slice| slice.name.cmp(&name));
+                Entry::Slice(owner, name, position.ok().map(|position| slices[position].clone()))
+            }
         }
-        if let Some(old) = self.services.remove(&key) {
-            self.index.count_service(&key, &old, -1);
-        }
-        if let Some(new) = new {
-            self.index.count_service(&key, &new, 1);
-            self.services.insert(key, new);
-        }
-        true
     }
 
-    pub(crate) fn set_slice(&mut self, key: &ObjectKey, slice: Option<&EndpointSlice>) -> bool {
-        let new = slice.and_then(|slice| {
-            let service = slice.label(SERVICE_NAME_LABEL)?;
-            Some((Box::<str>::from(format!("{service}.{}", key.namespace)), Slice::of(slice)))
-        });
-        let old = self.take_slice(key);
-        let changed = old != new;
-        if let Some((owner, slice)) = new {
-            self.index.count_slice(&owner, &slice, 1);
-            let slices = self.slices.entry(owner.clone()).or_default();
-            slices.reserve_exact(1);
-            slices.push(slice);
-            self.owners.insert(key.clone(), owner);
+    pub(crate) fn put(&mut self, entry: Entry) {
+        match entry {
+            Entry::Service(key, new) => {
+                if let Some(old) = self.services.remove(&key) {
+                    self.index.count_service(&key, &old, -1);
+                }
+                if let Some(new) = new {
+                    self.index.count_service(&key, &new, 1);
+                    self.services.insert(key, new);
+                }
+            }
+            Entry::Slice(owner, name, new) => {
+                let mut slices = self.slices.remove(&owner).unwrap_or_else(|| Vec::with_capacity(1));
+                let found = slices.binary_search_by(|slice| slice.name.cmp(&name));
+                let (Ok(position) | Err(position)) = found;
+                new.iter().for_each(|new| self.index.count_slice(&owner, new, 1));
+                for old in slices.splice(position..position + usize::from(found.is_ok()), new) {
+                    self.index.count_slice(&owner, &old, -1);
+                }
+                if !slices.is_empty() {
+                    self.slices.insert(owner, slices);
+                }
+            }
+            Entry::Node(key, Some(addresses)) => _ = self.nodes.insert(key, addresses),
+            Entry::Node(key, None) => _ = self.nodes.remove(&key),
+        }
+    }
+
+    fn set(&mut self, entries: impl IntoIterator<Item = Entry>) -> Vec<EntryKey> {
+        let mut changed = Vec::new();
+        for entry in entries {
+            let key = match &entry {
+                Entry::Service(key, _) => EntryKey::Service(key.clone()),
+                Entry::Slice(owner, name, _) => EntryKey::Slice(owner.clone(), name.clone()),
+                Entry::Node(key, _) => EntryKey::Node(key.clone()),
+            };
+            if self.get(key.clone()) != entry {
+                self.put(entry);
+                changed.push(key);
+            }
         }
         changed
     }
 
-    fn take_slice(&mut self, key: &ObjectKey) -> Option<(Box<str>, Slice)> {
-        let owner = self.owners.remove(key)?;
-        let slices = self.slices.get_mut(&owner)?;
-        let slice = slices.swap_remove(slices.iter().position(|slice| *slice.name == key.name)?);
-        if slices.is_empty() {
-            self.slices.remove(&owner);
-        }
-        self.index.count_slice(&owner, &slice, -1);
-        Some((owner, slice))
+    pub(crate) fn set_service(&mut self, key: &ObjectKey, service: Option<&core::Service>) -> Vec<EntryKey> {
+        self.set([Entry::Service(
+            format!("{}.{}", key.name, key.namespace).into(),
+            service.and_then(Service::of),
+        )])
+    }
+
+    pub(crate) fn set_slice(&mut self, key: &ObjectKey, slice: Option<&EndpointSlice>) -> Vec<EntryKey> {
+        let service = slice.and_then(|slice| slice.label(SERVICE_NAME_LABEL));
+        let owner = service.map(|service| Box::<str>::from(format!("{service}.{}", key.namespace)));
+        let former = self.owners.remove(key).filter(|former| Some(former) != owner.as_ref());
+        self.owners.extend(owner.clone().map(|owner| (key.clone(), owner)));
+        let entry = |owner, slice| Entry::Slice(owner, key.name.as_str().into(), slice);
+        let new = owner.map(|owner| entry(owner, slice.map(Slice::of)));
+        self.set(former.map(|former| entry(former, None)).into_iter().chain(new))
     }
 
     /// As in K3s's `NodeHosts`, a node's name has its internal addresses.
-    pub(crate) fn set_node(&mut self, key: &ObjectKey, node: Option<&core::Node>) -> bool {
+    pub(crate) fn set_node(&mut self, key: &ObjectKey, node: Option<&core::Node>) -> Vec<EntryKey> {
         let addresses = node.and_then(|node| node.status.as_ref()?.addresses.as_ref()).into_iter().flatten();
         let internal = addresses.filter(|address| address.type_ == "InternalIP");
         let new: Box<[IpAddr]> = internal.filter_map(|address| address.address.parse().ok()).collect();
-        let changed = self.nodes.remove(&*key.name).unwrap_or_default() != new;
-        if !new.is_empty() {
-            self.nodes.insert(key.name.as_str().into(), new);
-        }
-        changed
+        self.set([Entry::Node(key.name.as_str().into(), Some(new).filter(|new| !new.is_empty()))])
     }
 
     /// Makes records that were deserialized fit for lookups.
@@ -151,7 +195,8 @@ impl Records {
         for (key, service) in &self.services {
             self.index.count_service(key, service, 1);
         }
-        for (key, slices) in &self.slices {
+        for (key, slices) in &mut self.slices {
+            slices.sort_by(|one, other| one.name.cmp(&other.name));
             slices.iter().for_each(|slice| self.index.count_slice(key, slice, 1));
         }
     }
@@ -177,7 +222,7 @@ impl Records {
 
     /// The keys of the Services that have an address as cluster IP or endpoint.
     pub(crate) fn services_at(&self, address: IpAddr) -> impl Iterator<Item = &str> {
-        let from = self.index.addresses.range((address, Box::<str>::default())..);
+        let from = self.index.addresses.range((address, Arc::<str>::default())..);
         from.map_while(move |((at, key), _)| (*at == address).then_some(&**key))
     }
 

@@ -1,19 +1,26 @@
-//! The node's resolvers, read again when their file changes.
+//! The node's resolvers, read again when their file changes. K3s: `locateOrGenerateResolvConf`.
 
 use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::{IpAddr, SocketAddr, SocketAddrV6, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 use std::path::Path;
 
 use skiff_fswatch::DirWatch;
 
 use crate::forward::{MAX_SERVERS, is_own};
 use crate::resolver::Resolver;
-use crate::{PORT, blocking};
+use crate::{Config, PORT, blocking};
 
 /// Bytes of the file that are read.
 const MAX_BYTES: u64 = 64 << 10;
+/// The listeners of systemd-resolved. The first keeps names of one label, and those below `.local`, from DNS servers.
+const STUBS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
+/// K3s's, for a node that has no resolver.
+const PUBLIC: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(8, 8, 8, 8)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0x4860, 0x4860, 0, 0, 0, 0, 0x8888)),
+];
 
 /// The usable servers of a file, and what is wrong with the others.
 #[derive(Debug, Default, PartialEq)]
@@ -25,7 +32,9 @@ pub(crate) struct Parsed {
 pub(crate) async fn follow(resolver: &Resolver) -> Infallible {
     let path = &resolver.config.resolv_conf;
     // The first sees changes of a link's target, the second a link or a file that is replaced.
-    let (mut file, mut dir) = (DirWatch::new(path), DirWatch::new(path.parent().unwrap_or(path)));
+    let resolved = resolver.config.resolved_conf.as_deref().and_then(Path::parent);
+    let mut watches: Vec<_> =
+        [Some(&**path), path.parent(), resolved].into_iter().flatten().map(DirWatch::new).collect();
     let mut known = None;
     loop {
         let parsed = load(resolver).await;
@@ -36,17 +45,14 @@ pub(crate) async fn follow(resolver: &Resolver) -> Infallible {
             tracing::info!(file = %path.display(), servers = ?parsed.servers, "cluster DNS: read the node's resolvers");
             known = Some(parsed);
         }
-        tokio::select! {
-            () = file.changed() => {}
-            () = dir.changed() => {}
-        }
+        futures::future::select_all(watches.iter_mut().map(|watch| Box::pin(watch.changed()))).await;
     }
 }
 
 /// Reads the file and puts it in force. The servers stay as they are while it cannot be read.
 pub(crate) async fn load(resolver: &Resolver) -> Parsed {
-    let (path, own) = (resolver.config.resolv_conf.clone(), resolver.config.addresses.clone());
-    match blocking(move || read(&path).map(|text| parse(&text, &own))).await {
+    let (config, has_servers) = (resolver.config.clone(), !resolver.state.read().resolvers.is_empty());
+    match blocking(move || locate(&config, has_servers)).await {
         Ok(parsed) => {
             resolver.state.write().resolvers = parsed.servers.as_slice().into();
             parsed
@@ -56,6 +62,28 @@ pub(crate) async fn load(resolver: &Resolver) -> Parsed {
             Parsed { servers, problems: vec![format!("cannot read the file: {error}")] }
         }
     }
+}
+
+/// Chooses among the files. Blocks.
+pub(crate) fn locate(config: &Config, has_servers: bool) -> io::Result<Parsed> {
+    let parsed = |path: &Path| read(path).map(|text| parse(&text, &config.addresses));
+    let Some(resolved) = &config.resolved_conf else { return parsed(&config.resolv_conf) };
+    let usual = parsed(&config.resolv_conf);
+    let servers = usual.as_ref().map_or(&[][..], |usual| &usual.servers);
+    let has_stub = servers.iter().any(|server| STUBS.iter().any(|stub| server.ip() == *stub));
+    if (has_stub || servers.is_empty())
+        && let Some(behind) = parsed(resolved).ok().filter(|behind| !behind.servers.is_empty())
+    {
+        return Ok(behind);
+    } else if !servers.is_empty() || (usual.is_err() && has_servers) {
+        return usual;
+    }
+    let problem =
+        format!("no usable nameserver; using {}, as K3s does. --resolv-conf names another file", PUBLIC[0]);
+    Ok(Parsed {
+        servers: PUBLIC.map(|address| SocketAddr::new(address, PORT)).into(),
+        problems: vec![problem],
+    })
 }
 
 fn read(path: &Path) -> io::Result<String> {

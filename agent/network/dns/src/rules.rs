@@ -8,7 +8,7 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use skiff_nftables::{Family, delete_table};
+use skiff_nftables::{CommandError, Family, Nft, delete_table};
 
 use crate::PORT;
 
@@ -18,8 +18,17 @@ const FIRST: i32 = -310;
 /// After `filter`, `security` and `srcnat`.
 const LAST: i32 = 310;
 
-/// The script that replaces the table, for the addresses of our sockets.
-pub(crate) fn script(sockets: &[SocketAddr]) -> String {
+/// Writes the table for the addresses of our sockets. Its chains stay if they can: a packet may miss a hook that is
+/// being replaced.
+pub(crate) async fn write(nft: &Nft, sockets: &[SocketAddr]) -> Result<(), CommandError> {
+    let table = table(sockets);
+    match nft.apply(&format!("add table inet {TABLE}\nflush table inet {TABLE}\n{table}")).await {
+        Err(CommandError::Failed { .. }) => nft.apply(&(delete_table("inet", TABLE) + &table)).await,
+        result => result,
+    }
+}
+
+fn table(sockets: &[SocketAddr]) -> String {
     let [mut prerouting, mut input, mut output] = [const { String::new() }; 3];
     for socket in sockets {
         let (ip, address, port) = (Family::of(socket.ip()), socket.ip(), socket.port());
@@ -44,5 +53,5 @@ pub(crate) fn script(sockets: &[SocketAddr]) -> String {
         chain("input", LAST, &input),
         chain("output", FIRST, &output),
     ];
-    format!("{}table inet {TABLE} {{\n{}}}\n", delete_table("inet", TABLE), chains.concat())
+    format!("table inet {TABLE} {{\n{}}}\n", chains.concat())
 }

@@ -10,24 +10,30 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::exchange::{read_frame, write_frame};
 use crate::limit::{Limit, Permit, Throttle};
+use crate::resolv_conf;
 use crate::resolver::{Pending, Resolution, Resolver};
+use crate::sockets::Sockets;
 use crate::wire::{Answer, MAX_QUERY, Request, Transport};
 
 /// Queries that wait for upstream servers.
 pub(crate) const MAX_FORWARDS: usize = 1000;
 pub(crate) const MAX_FORWARDS_PER_CLIENT: usize = 250;
+pub(crate) const GUARANTEED_FORWARDS: usize = 8;
 pub(crate) const MAX_CONNECTIONS: usize = 256;
 pub(crate) const MAX_CONNECTIONS_PER_CLIENT: usize = 64;
+pub(crate) const GUARANTEED_CONNECTIONS: usize = 2;
 /// The time for a whole query to arrive, and for a whole response to be taken.
 pub(crate) const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Queries of one connection that wait for upstream servers; then it is not read.
 const MAX_PIPELINED: usize = 16;
 /// The pause after an error of a listening socket, as when file descriptors run out.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct Server {
     resolver: Arc<Resolver>,
@@ -45,10 +51,34 @@ impl Server {
     pub(crate) fn new(resolver: Arc<Resolver>) -> Arc<Server> {
         Arc::new(Server {
             resolver,
-            forwards: Limit::new(MAX_FORWARDS, MAX_FORWARDS_PER_CLIENT),
-            connections: Limit::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT),
+            forwards: Limit::new(MAX_FORWARDS, MAX_FORWARDS_PER_CLIENT, GUARANTEED_FORWARDS),
+            connections: Limit::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT, GUARANTEED_CONNECTIONS),
             warnings: Throttle::default(),
         })
+    }
+
+    /// Serves the sockets and watches the node's resolvers. Queries that it has read are answered even after a drop.
+    pub(crate) async fn serve(self: &Arc<Self>, sockets: &[Sockets]) -> io::Result<Infallible> {
+        let mut tasks = JoinSet::new();
+        for pair in sockets {
+            let Sockets { udp, tcp, .. } = pair.try_clone()?;
+            tasks.spawn(self.clone().serve_udp(udp.try_into()?));
+            tasks.spawn(self.clone().serve_tcp(tcp.try_into()?));
+        }
+        tokio::select! {
+            Some(Err(panic)) = tasks.join_next() => Err(io::Error::other(panic)),
+            never = resolv_conf::follow(&self.resolver) => Ok(never),
+        }
+    }
+
+    /// Waits for forwarded queries and open connections, at most for as long as a connection may be idle.
+    pub(crate) async fn drain(&self) {
+        let drained = async {
+            while !self.forwards.is_unused() || !self.connections.is_unused() {
+                sleep(DRAIN_INTERVAL).await;
+            }
+        };
+        let _ = timeout(TCP_TIMEOUT, drained).await;
     }
 
     fn admit(&self, request: &Request, client: IpAddr) -> Admitted {
@@ -56,7 +86,10 @@ impl Server {
             return Admitted::Now(Answer::error(ResponseCode::Refused));
         }
         match self.resolver.resolve(request) {
-            Resolution::Answered(answer) => Admitted::Now(answer),
+            Resolution::Answered(answer) => {
+                self.resolver.log(client, request, &answer);
+                Admitted::Now(answer)
+            }
             Resolution::Pending(pending) => match self.acquire(&self.forwards, client, "forwarded queries") {
                 Some(permit) => Admitted::Later(pending, permit),
                 None => Admitted::Now(Answer::error(ResponseCode::Refused)),
@@ -73,9 +106,10 @@ impl Server {
     }
 
     /// The response to a query that upstream servers answer.
-    async fn forward(&self, request: Request, pending: Box<Pending>, _permit: Permit) -> Option<Vec<u8>> {
-        let mut response = Vec::new();
-        request.encode(&self.resolver.forward(pending).await, &mut response).ok().map(|()| response)
+    async fn forward(&self, request: Request, pending: Box<Pending>, permit: Permit) -> Option<Vec<u8>> {
+        let (answer, mut response) = (self.resolver.forward(pending).await, Vec::new());
+        self.resolver.log(permit.client, &request, &answer);
+        request.encode(&answer, &mut response).ok().map(|()| response)
     }
 
     /// A response that cannot be sent at once is dropped, so that one slow client holds up no other.

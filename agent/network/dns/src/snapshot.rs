@@ -8,15 +8,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::custom::Data;
 use crate::records::Records;
+use crate::resolver::{ConfigMaps, State};
 
 const VERSION: u32 = 1;
-const MAX_BYTES: u64 = 128 << 20;
+pub(crate) const MAX_BYTES: u64 = 128 << 20;
 
 #[derive(Serialize, Deserialize)]
 struct Snapshot<R, D> {
     version: u32,
     records: R,
     config_map: D,
+    coredns_custom: Option<D>,
 }
 
 #[derive(Deserialize)]
@@ -24,8 +26,11 @@ struct Versioned {
     version: u32,
 }
 
-pub(crate) fn encode(records: &Records, config_map: &Data) -> io::Result<Vec<u8>> {
-    Ok(serde_json::to_vec(&Snapshot { version: VERSION, records, config_map })?)
+pub(crate) fn encode(state: &State) -> io::Result<Vec<u8>> {
+    let (records, ConfigMaps { skiff_dns, coredns_custom }) = (&state.records, &state.config_maps);
+    let snapshot =
+        Snapshot { version: VERSION, records, config_map: skiff_dns, coredns_custom: Some(coredns_custom) };
+    Ok(serde_json::to_vec(&snapshot)?)
 }
 
 /// Replaces the file atomically; only its owner can read it. Blocks.
@@ -44,18 +49,22 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// `None` if there is no file. Blocks.
-pub(crate) fn read(path: &Path) -> io::Result<Option<(Records, Data)>> {
-    let mut file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?,
-    };
-    let Versioned { version } = serde_json::from_reader(BufReader::new((&file).take(MAX_BYTES)))?;
+pub(crate) fn read(path: &Path) -> io::Result<Option<(Records, ConfigMaps)>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => decode(file?).map(Some),
+    }
+}
+
+pub(crate) fn decode(mut file: impl Read + Seek) -> io::Result<(Records, ConfigMaps)> {
+    let Versioned { version } = serde_json::from_reader(BufReader::new((&mut file).take(MAX_BYTES)))?;
     if version != VERSION {
         return Err(io::Error::other(format!("it has the unknown format version {version}")));
     }
     file.rewind()?;
     let mut snapshot: Snapshot<Records, Data> =
-        serde_json::from_reader(BufReader::new((&file).take(MAX_BYTES)))?;
+        serde_json::from_reader(BufReader::new(file.take(MAX_BYTES)))?;
     snapshot.records.reindex();
-    Ok(Some((snapshot.records, snapshot.config_map)))
+    let coredns_custom = snapshot.coredns_custom.unwrap_or_default();
+    Ok((snapshot.records, ConfigMaps { skiff_dns: snapshot.config_map, coredns_custom }))
 }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use rand::seq::SliceRandom;
@@ -19,6 +20,11 @@ const SCHEMA_VERSION: &str = "1.1.0";
 /// The fewest bytes that an address record and one of our SRV records take in a response.
 const ADDRESS_BYTES: usize = 16;
 const SRV_BYTES: usize = 30;
+/// An answer is chosen from twice as many addresses or targets as can fit, and from at least so many. So the size of
+/// the response bounds what a query allocates.
+const MIN_CANDIDATES: usize = 1024;
+/// The names of one address.
+const MAX_POINTERS: usize = 256;
 
 /// What is asked.
 pub(crate) struct Question<'a> {
@@ -39,12 +45,22 @@ pub(crate) enum Found {
     /// The target of its CNAME.
     Alias(Name),
     Missing,
+    Error(ResponseCode),
 }
 
 const NO_DATA: Found = Found::Records { answers: Vec::new(), additionals: Vec::new() };
 
 impl Question<'_> {
-    fn wants(&self, kind: RecordType) -> bool {
+    /// More records than fit.
+    pub(crate) fn most_records(&self) -> usize {
+        self.room / ADDRESS_BYTES + 1
+    }
+
+    fn most_candidates(&self) -> usize {
+        (2 * self.most_records()).max(MIN_CANDIDATES)
+    }
+
+    pub(crate) fn wants(&self, kind: RecordType) -> bool {
         self.kind == kind || self.kind == RecordType::ANY
     }
 
@@ -52,17 +68,17 @@ impl Question<'_> {
     fn answer(&self, data: impl IntoIterator<Item = RData>) -> Found {
         let wanted = data.into_iter().filter(|data| self.wants(data.record_type()));
         let records = wanted.map(|data| Record::from_rdata(self.name.clone(), TTL, data));
-        Found::Records {
-            answers: records.take(self.room / ADDRESS_BYTES + 1).collect(),
-            additionals: Vec::new(),
-        }
+        Found::Records { answers: records.take(self.most_records()).collect(), additionals: Vec::new() }
     }
 
     /// The answer of a name with these addresses, in random order.
     pub(crate) fn addresses(&self, addresses: impl IntoIterator<Item = IpAddr>) -> Found {
         let kind = |address: &IpAddr| if address.is_ipv4() { RecordType::A } else { RecordType::AAAA };
-        let mut addresses: Vec<_> =
-            addresses.into_iter().filter(|address| self.wants(kind(address))).collect();
+        let mut addresses: Vec<_> = addresses
+            .into_iter()
+            .filter(|address| self.wants(kind(address)))
+            .take(self.most_candidates())
+            .collect();
         if addresses.len() > 1 {
             addresses.sort_unstable();
             addresses.dedup();
@@ -105,6 +121,11 @@ impl Zone {
             })
         };
         zone().ok_or_else(|| InvalidDomain(config.domain.clone()))
+    }
+
+    /// Within the cluster domain, the ConfigMaps' entries for a domain above it do not count.
+    pub(crate) fn shortest_match(&self, key: &str) -> usize {
+        name::below(key, &self.domain).map_or(0, |_| self.domain.len())
     }
 
     /// The SOA record of a negative answer.
@@ -153,6 +174,7 @@ impl Zone {
                 Err(_) => name::join(&[target]).map_or(Found::Missing, Found::Alias),
             };
         }
+        let most = question.most_candidates();
         if let Some(rest) = prefix.strip_prefix('_') {
             let (port_name, protocol) =
                 rest.split_once("._").map_or((None, rest), |(name, rest)| (Some(name), rest));
@@ -161,7 +183,7 @@ impl Zone {
                     && !port.name.is_empty()
                     && port_name.is_none_or(|name| *port.name == *name)
             };
-            let targets = targets(key, service, records.endpoints(key), matches);
+            let targets = targets(key, service, records.endpoints(key), matches, most);
             return match port_name {
                 _ if targets.is_empty() => Found::Missing,
                 Some(_) if question.wants(RecordType::SRV) => self.srv(targets, question),
@@ -179,10 +201,10 @@ impl Zone {
             records.endpoints(key).filter(|(endpoint, _)| prefix.is_empty() || named(endpoint)).peekable();
         match question.kind {
             RecordType::SRV if prefix.is_empty() && !service.cluster_ips.is_empty() => {
-                self.srv(targets(key, service, endpoints, |_| true), question)
+                self.srv(targets(key, service, endpoints, |_| true, most), question)
             }
             _ if endpoints.peek().is_none() => Found::Missing,
-            RecordType::SRV => self.srv(endpoint_targets(key, endpoints, |_| true), question),
+            RecordType::SRV => self.srv(endpoint_targets(key, endpoints, |_| true, most), question),
             _ => question.addresses(endpoints.map(|(endpoint, _)| endpoint.address)),
         }
     }
@@ -212,7 +234,9 @@ impl Zone {
             }
             for (endpoint, _) in records.endpoints(key).filter(|(endpoint, _)| endpoint.address == address) {
                 let names = if endpoint.hostname.is_some() { &mut hostnames } else { &mut dashed };
-                names.insert(format!("{}.{key}", endpoint.label()));
+                if names.len() < MAX_POINTERS {
+                    names.insert(format!("{}.{key}", endpoint.label()));
+                }
             }
         }
         let names = [services, hostnames, dashed].into_iter().find(|names| !names.is_empty());
@@ -239,12 +263,13 @@ fn targets<'a>(
     service: &Service,
     endpoints: impl Iterator<Item = (&'a Endpoint, &'a [Port])>,
     matches: impl Fn(&Port) -> bool,
+    most: usize,
 ) -> Targets {
     if service.cluster_ips.is_empty() {
-        return endpoint_targets(key, endpoints, matches);
+        return endpoint_targets(key, endpoints, matches, most);
     }
     let ports: BTreeSet<_> =
-        service.ports.iter().filter(|port| matches(port)).map(|port| port.number).collect();
+        service.ports.iter().filter(|port| matches(port)).map(|port| port.number).take(most).collect();
     let target = Target { ports, addresses: service.cluster_ips.iter().copied().collect() };
     (!target.ports.is_empty()).then(|| (key.to_owned(), target)).into_iter().collect()
 }
@@ -253,13 +278,23 @@ fn endpoint_targets<'a>(
     key: &str,
     endpoints: impl Iterator<Item = (&'a Endpoint, &'a [Port])>,
     matches: impl Fn(&Port) -> bool,
+    mut most: usize,
 ) -> Targets {
     let mut targets = Targets::new();
+    // The endpoints of a slice share its ports, which are searched once.
+    let (mut searched, mut numbers): (&[Port], Vec<u16>) = (&[], Vec::new());
     for (endpoint, ports) in endpoints {
-        for port in ports.iter().filter(|port| matches(port)) {
+        if !std::ptr::eq(searched, ports) {
+            (searched, numbers) =
+                (ports, ports.iter().filter(|port| matches(port)).map(|port| port.number).collect());
+        }
+        if most == 0 {
+            break;
+        } else if !numbers.is_empty() {
             let target = targets.entry(format!("{}.{key}", endpoint.label())).or_default();
-            target.ports.insert(port.number);
+            target.ports.extend(numbers.iter().take(most));
             target.addresses.insert(endpoint.address);
+            most = most.saturating_sub(numbers.len());
         }
     }
     targets

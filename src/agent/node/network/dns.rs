@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use skiff_agent::NodeSettings;
 use skiff_agent::join::Node;
-use skiff_dns::{CONFIG_MAP, CONFIG_MAP_NAMESPACE, Config, InvalidDomain, NodeDns, Sources};
+use skiff_dns::{CONFIG_MAP, CONFIG_MAP_NAMESPACE, Config, CoreDnsSources, InvalidDomain, NodeDns, Sources};
 use skiff_health::{Area, Check};
 use skiff_kube::core::ConfigMap;
 use skiff_kube::recovery::supervise;
@@ -22,6 +22,8 @@ use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
 
 /// The saved copy of the records, under the agent's directory.
 const SNAPSHOT_FILE: &str = "etc/skiff-dns.json";
+const CONTROL_SOCKET: &str = "/run/skiff/dns/control.sock";
+const RESOLVED_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 /// The DNS server of this process. Running pods need it before the node has started, and between its attempts.
 #[derive(Default)]
@@ -63,6 +65,9 @@ fn config(
     config.cluster_cidrs.clone_from(&cluster.cluster_cidrs);
     config.service_cidrs.clone_from(&cluster.service_cidrs);
     config.node_ips = node_ips.to_vec();
+    config.any_client = cluster.flannel_backend == "none";
+    config.control_socket = Some(CONTROL_SOCKET.into());
+    config.resolved_conf = resolv_conf.is_none().then(|| RESOLVED_CONF.into());
     config.resolv_conf = resolv_conf.unwrap_or(config.resolv_conf);
     config.snapshot = Some(options.dir.join(SNAPSHOT_FILE));
     config
@@ -95,24 +100,27 @@ pub(super) async fn run(context: &Context) -> Infallible {
     if local_dns.is_empty() {
         options.dns.0.lock().await.take();
         skiff_dns::remove().await;
+        skiff_dns::stop_process(CONTROL_SOCKET.as_ref()).await;
         // Usually it does not exist.
         let _ = tokio::fs::remove_file(options.dir.join(SNAPSHOT_FILE)).await;
         return std::future::pending().await;
     }
     let config = config(options, cluster, local_dns.clone(), node_ips, resolv_conf.clone());
-    let config_maps = Api::namespaced(&context.controller_client, CONFIG_MAP_NAMESPACE);
-    let config_map = SharedInformer::start(config_maps, Selector::name(CONFIG_MAP), |map: &mut ConfigMap| {
-        map.metadata.annotations = None;
-    });
+    let watch = |name: &str| {
+        let api = Api::namespaced(&context.controller_client, CONFIG_MAP_NAMESPACE);
+        let strip = |map: &mut ConfigMap| map.metadata.annotations = None;
+        SharedInformer::start(api, Selector::name(name), strip).subscribe()
+    };
+    let coredns = CoreDnsSources::new(watch);
     let sources = Sources {
         services: context.services().subscribe(),
         endpoint_slices: context.endpoint_slices().subscribe(),
         nodes: context.nodes().subscribe(),
-        config_map: config_map.subscribe(),
+        config_map: watch(CONFIG_MAP),
     };
     let (recorder, node) = (context.recorder.for_component("skiff-dns"), context.node_reference());
     match options.dns.ensure(config).await {
-        Ok(dns) => dns.sync(sources, &recorder, &node).await,
+        Ok(dns) => dns.sync(sources, Some(coredns), &recorder, &node).await,
         Err(error) => {
             tracing::error!(%error, "pods on this node have no DNS");
             let check = Check::new(Area::Node);

@@ -20,7 +20,7 @@ fn negative(query: &Message, code: ResponseCode, minimum: u32) -> Message {
 fn key(name: &str) -> Key {
     let query = query(name, A);
     let request = Request::decode(&query.to_vec().unwrap(), Transport::Udp).unwrap();
-    Key::new(Arc::default(), &query.queries[0].name, A, &request)
+    Key::new(Default::default(), &query.queries[0].name, A, &request)
 }
 
 fn entry(response: &Message) -> Entry {
@@ -208,6 +208,32 @@ fn resolv_conf_is_read_without_our_own_address() {
         r#"ignoring nameserver "dns.test": it is no IP address"#,
     ];
     assert_eq!(parsed.problems, problems);
+}
+
+#[test]
+fn the_servers_behind_systemd_resolved_replace_its_stub_unless_the_file_is_explicit() {
+    let dir = tempfile::tempdir().unwrap();
+    let [usual, resolved] = ["usual", "resolved"].map(|name| dir.path().join(name));
+    for (first, second, is_explicit, expected) in [
+        ("127.0.0.53", "192.0.2.2", false, Some("192.0.2.2")),
+        ("127.0.0.53", "192.0.2.2", true, Some("127.0.0.53")),
+        ("127.0.0.53", "", false, Some("127.0.0.53")),
+        ("127.0.0.1", "192.0.2.2", false, Some("127.0.0.1")),
+        ("10.43.0.10", "192.0.2.2", false, Some("192.0.2.2")),
+        ("", "", false, Some("8.8.8.8")),
+        ("", "", true, None),
+    ] {
+        std::fs::write(&usual, format!("nameserver {first}")).unwrap();
+        std::fs::write(&resolved, format!("nameserver {second}")).unwrap();
+        let resolved_conf = (!is_explicit).then(|| resolved.clone());
+        let located =
+            resolv_conf::locate(&Config { resolv_conf: usual.clone(), resolved_conf, ..config() }, false);
+        assert_eq!(
+            located.unwrap().servers.first().map(SocketAddr::ip),
+            expected.map(ip),
+            "{first} {second}"
+        );
+    }
 }
 
 #[tokio::test]

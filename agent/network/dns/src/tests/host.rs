@@ -111,7 +111,7 @@ fn a_host_port_takes_no_query_and_firewalls_see_port_53() {
 }
 
 #[test]
-fn other_hosts_on_the_link_are_refused_unless_allowed() {
+fn other_hosts_on_the_link_are_served_unless_the_list_of_clients_lacks_them() {
     let bridge = Bridge::new().unwrap();
     let (node, other) = (bridge.host(1).unwrap(), bridge.host(2).unwrap());
     other.script("ip route add 10.43.0.0/16 via 10.77.0.1").unwrap();
@@ -119,6 +119,8 @@ fn other_hosts_on_the_link_are_refused_unless_allowed() {
     let mut listener = Listener::new(dns.0.clone());
     reconcile(&node, &mut listener);
     let answers = || [Transport::Udp, Transport::Tcp].map(|transport| ask(&other, ADDRESSES[0], transport));
+    assert_eq!(answers(), ["10.43.0.7"; 2]);
+    dns.configure(&[("clients", "10.78.0.0/24")]);
     assert_eq!(answers(), ["REFUSED", "no response"]);
     dns.configure(&[("clients", "10.77.0.0/24")]);
     assert_eq!(answers(), ["10.43.0.7"; 2]);

@@ -7,6 +7,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::*;
+use crate::limit::{GUARANTEED_CLIENTS, Limit};
 use crate::server::*;
 
 const WEB: &str = "web.shop.svc.cluster.local";
@@ -65,6 +66,42 @@ async fn what_is_no_plain_query_gets_its_error() {
     let response = query(WEB, A).into_response().to_vec().unwrap();
     assert_eq!(dns.respond(&response, Transport::Udp).await, None);
     assert_eq!(dns.respond(&[0; 11], Transport::Udp).await, None);
+}
+
+#[test]
+fn clients_with_public_addresses_are_served_only_under_another_cni_plugin() {
+    let clients = ["192.168.7.2", "100.64.0.1", "fd00::1", "192.0.2.1", "2001:db8::1"].map(ip);
+    for any_client in [false, true] {
+        let resolver = Resolver::new(Config { any_client, ..config() }).unwrap();
+        assert_eq!(clients.map(|client| resolver.serves(client)), [true, true, true, any_client, any_client]);
+    }
+}
+
+#[test]
+fn guaranteed_shares_are_bounded_too() {
+    let limit = Limit::new(10, 5, 1);
+    let permits: Vec<_> = (0..1000u32).filter_map(|n| limit.acquire(n.to_be_bytes().into())).collect();
+    assert_eq!(permits.len(), 10 + GUARANTEED_CLIENTS);
+}
+
+#[test]
+fn ports_by_endpoints_make_no_more_records_than_a_response_can_use() {
+    let dns = Dns::new();
+    dns.service("wide", json!({"clusterIPs": ["None"]}));
+    let ports: Vec<_> = (1..=5000).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+    let endpoints: Vec<_> = (0..1000).map(|n| json!({"addresses": [format!("fd42::{n}")]})).collect();
+    let slice = object::<EndpointSlice>(json!({
+        "metadata": {"name": "wide", "labels": {"kubernetes.io/service-name": "wide"}},
+        "addressType": "IPv6", "endpoints": endpoints, "ports": ports,
+    }));
+    dns.change(|records| records.set_slice(&ObjectKey::new("shop", "wide"), Some(&slice)));
+    let records = |name: &str, transport| {
+        let request = Request::decode(&query(name, RecordType::SRV).to_vec().unwrap(), transport).unwrap();
+        let Resolution::Answered(answer) = dns.0.resolve(&request) else { panic!("forwarded") };
+        answer.answers.len()
+    };
+    assert_eq!(records("wide.shop.svc.cluster.local", Transport::Udp), 1024);
+    assert_eq!(records("_p5000._tcp.wide.shop.svc.cluster.local", Transport::Tcp), 1000);
 }
 
 /// A valid query with some bytes overwritten, cut short or extended.
@@ -134,7 +171,10 @@ async fn a_flood_of_forwards_is_refused_beyond_the_limits_and_the_clusters_names
             }
             assert_eq!(answer, "10.43.0.7");
         }
-        assert_eq!(refused, if number < full { 10 } else { MAX_FORWARDS_PER_CLIENT + 10 });
+        assert_eq!(
+            refused,
+            if number < full { 10 } else { MAX_FORWARDS_PER_CLIENT + 10 - GUARANTEED_FORWARDS }
+        );
     }
 
     drop(clock);
@@ -154,7 +194,8 @@ async fn tcp_connections_are_limited_and_slow_ones_are_closed() {
         for n in 0..=MAX_CONNECTIONS_PER_CLIENT {
             let mut stream = connect(number, server).await;
             let served = ask_tcp(&mut stream, WEB).await.is_some();
-            assert_eq!(served, number < full && n < MAX_CONNECTIONS_PER_CLIENT, "{number} {n}");
+            let share = if number < full { MAX_CONNECTIONS_PER_CLIENT } else { GUARANTEED_CONNECTIONS };
+            assert_eq!(served, n < share, "{number} {n}");
             held.extend(served.then_some(stream));
         }
     }

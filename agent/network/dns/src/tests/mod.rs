@@ -1,10 +1,12 @@
 //! The whole server, through its packets. Upstream servers are mocks on loopback.
 
 mod config_map;
+mod corefile;
 mod forwarding;
 mod host;
 mod limits;
 mod names;
+mod replica;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 
 use crate::exchange::{read_frame, write_frame};
-use crate::resolver::{Lists, Resolution, Resolver};
+use crate::records::{EntryKey, Records};
+use crate::resolver::{Change, Lists, Resolution, Resolver};
 use crate::wire::{Request, Transport};
 use crate::{Config, sync};
 
@@ -82,10 +85,16 @@ impl Dns {
         dns
     }
 
+    fn change(&self, set: impl FnOnce(&mut Records) -> Vec<EntryKey>) -> bool {
+        let changed = set(&mut self.0.state.write().records);
+        changed.iter().for_each(|key| _ = self.0.changes.send(Change::Entry(key.clone())));
+        !changed.is_empty()
+    }
+
     /// Sets a Service of the namespace `shop`; null deletes it. Tells whether records changed.
     fn service(&self, name: &str, spec: Value) -> bool {
         let service = (!spec.is_null()).then(|| object::<Service>(json!({"metadata": {}, "spec": spec})));
-        self.0.state.write().records.set_service(&ObjectKey::new("shop", name), service.as_ref())
+        self.change(|records| records.set_service(&ObjectKey::new("shop", name), service.as_ref()))
     }
 
     /// Sets a slice with the port `peer`.
@@ -96,19 +105,25 @@ impl Dns {
                 "addressType": "IPv4", "endpoints": endpoints, "ports": [{"name": "peer", "port": 7000}],
             }))
         });
-        self.0.state.write().records.set_slice(&ObjectKey::new("shop", name), slice.as_ref())
+        self.change(|records| records.set_slice(&ObjectKey::new("shop", name), slice.as_ref()))
     }
 
     fn node(&self, name: &str, address: &str) -> bool {
         let addresses = json!([{"type": "InternalIP", "address": address}, {"type": "ExternalIP", "address": "192.0.2.9"}]);
         let node = object::<Node>(json!({"metadata": {}, "status": {"addresses": addresses}}));
-        self.0.state.write().records.set_node(&ObjectKey::new("", name), Some(&node))
+        self.change(|records| records.set_node(&ObjectKey::new("", name), Some(&node)))
     }
 
     /// Sets the ConfigMap, and gives its mistakes.
     fn configure(&self, data: &[(&str, &str)]) -> Vec<String> {
         let data = data.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect();
         sync::configure(&self.0, data).iter().map(ToString::to_string).collect()
+    }
+
+    /// Likewise for `coredns-custom`.
+    fn corefile(&self, data: &[(&str, &str)]) -> Vec<String> {
+        let data = data.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect();
+        sync::configure_corefile(&self.0, data).iter().map(ToString::to_string).collect()
     }
 
     async fn respond(&self, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {

@@ -225,10 +225,8 @@ async fn a_saved_copy_answers_after_a_restart_and_a_damaged_one_is_ignored() {
     let path = dir.path().join("etc/dns.json");
     let before = with_headless();
     before.configure(&[("hosts", "192.0.2.5 nas.test")]);
-    let bytes = {
-        let state = before.0.state.read();
-        snapshot::encode(&state.records, &state.data).unwrap()
-    };
+    before.corefile(&[("a.override", "rewrite name disk.test nas.test")]);
+    let bytes = snapshot::encode(&before.0.state.read()).unwrap();
     let restart = async |bytes: &[u8]| {
         snapshot::write(&path, bytes).unwrap();
         let dns = Dns(Arc::new(Resolver::new(Config { snapshot: Some(path.clone()), ..config() }).unwrap()));
@@ -243,6 +241,11 @@ async fn a_saved_copy_answers_after_a_restart_and_a_damaged_one_is_ignored() {
         dns.0.state.write().lists = Lists::Saved(std::time::Instant::now() + wait);
         assert_eq!(dns.ask("new.shop.svc.cluster.local", A).await, missing);
     }
+
+    assert_eq!(dns.ask("disk.test", A).await, "192.0.2.5");
+    let mut released: Value = serde_json::from_slice(&bytes).unwrap();
+    released.as_object_mut().unwrap().remove("coredns_custom").unwrap();
+    assert_eq!(restart(released.to_string().as_bytes()).await.ask("nas.test", A).await, "192.0.2.5");
 
     let newer = String::from_utf8(bytes.clone()).unwrap().replace(r#""version":1"#, r#""version":2"#);
     for damaged in [&bytes[..bytes.len() / 2], newer.as_bytes()] {
