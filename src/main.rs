@@ -87,6 +87,7 @@ fn main() -> ExitCode {
         Some("etcdutl") => return start(util::main, arguments),
         Some("k3kcli") => return start(cluster::k3kcli, arguments),
         Some("kine") => return start(kine::main, arguments),
+        Some(skiff_dns::PROCESS_NAME) => return dns_process(),
         name => {
             if let Some(tool) = name.and_then(tools::find) {
                 return tool.run(std::env::args_os().skip(1));
@@ -123,6 +124,18 @@ fn start(run: Run, arguments: std::vec::IntoIter<String>) -> ExitCode {
         eprintln!("skiff: failed to remove the secrets among the flags from the process list: {error}");
     }
     run(arguments)
+}
+
+/// The node's DNS server, which a server or an agent starts.
+fn dns_process() -> ExitCode {
+    process::raise_open_files();
+    match skiff_dns::run_process() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{}: {error}", skiff_dns::PROCESS_NAME);
+            ExitCode::FAILURE
+        }
+    }
 }
 
 fn command(name: &str) -> Option<Run> {

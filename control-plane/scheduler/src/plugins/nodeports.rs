@@ -46,7 +46,12 @@ pub(crate) fn filter(pod: &PodInfo, node: &NodeInfo) -> FilterResult {
     if pod.host_ports.is_empty() {
         return Ok(());
     }
-    match node.pods.values().any(|other| conflict(&pod.host_ports, &other.host_ports)) {
+    // In K3s, the load balancer's pods hold these ports.
+    let is_served = node.load_balancers.ports().any(|(namespace, protocol, port)| {
+        let served = HostPort { port: port.into(), protocol: protocol.to_owned(), ip: String::new() };
+        namespace != pod.key.namespace && served.conflicts_with(&pod.host_ports)
+    });
+    match is_served || node.pods.values().any(|other| conflict(&pod.host_ports, &other.host_ports)) {
         true => Err(Rejection::resolvable(vec![REASON.to_owned()])),
         false => Ok(()),
     }
