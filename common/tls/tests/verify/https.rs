@@ -9,6 +9,7 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
 use skiff_test_support::openssl::{CA, Openssl};
 use skiff_tls::https::{self, BodyError};
+use skiff_tls::proxy;
 
 /// Serves a redirect with a five-byte body; returns its URL.
 fn serve(pki: &Openssl) -> String {
@@ -60,4 +61,48 @@ async fn follows_no_redirect_limits_the_body_and_exposes_certificate_errors() {
     let error = client(&pki, "other.pem").get(&url).send().await.unwrap_err();
     let cause = https::root_cause(&error).downcast_ref();
     assert!(matches!(cause, Some(rustls::Error::InvalidCertificate(_))), "{error:?}");
+}
+
+/// Answers every plain HTTP request with `body`.
+fn answer_with(body: &'static str) -> std::net::SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut socket in listener.incoming().flatten() {
+            let _ = socket.read(&mut [0; 4096]);
+            let _ = write!(socket, "HTTP/1.0 200 OK\r\n\r\n{body}");
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn the_proxy_is_not_used_for_loopback_or_the_cluster() {
+    // The test runs itself again, with an environment of its own.
+    if std::env::var("no_proxy").as_deref() != Ok("own.test") {
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        again.args(["--exact", std::thread::current().name().unwrap()]).env_remove("NO_PROXY");
+        let output =
+            again.env("no_proxy", "own.test").env("HTTP_PROXY", answer_with("proxy").to_string()).output();
+        let said = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(said.contains("1 passed"), "{said}");
+        return;
+    }
+    proxy::exempt_cluster(proxy::cluster_entries("cluster.test", "10.42.0.0/16, fd42::/56", "10.43.0.0/16"));
+    assert_eq!(proxy::no_proxy(), "own.test,.svc,.cluster.test,10.42.0.0/16,fd42::/56,10.43.0.0/16");
+    let origin = answer_with("origin");
+    for host in ["other.test", "own.test", "a.b.svc", "a.cluster.test", "127.0.0.1"] {
+        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        let client = proxy::from_environment(https::direct(tls)).resolve(host, origin).build().unwrap();
+        let response = client.get(format!("http://{host}:{}/", origin.port())).send().await.unwrap();
+        assert_eq!(
+            response.text().await.unwrap(),
+            if host == "other.test" { "proxy" } else { "origin" },
+            "{host}"
+        );
+    }
 }

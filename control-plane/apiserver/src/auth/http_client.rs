@@ -72,10 +72,10 @@ pub(super) fn tls(ca: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> Result
     client_tls(ca, identity).map_err(ClientError::Tls)
 }
 
-/// A client for `url`. As in Go, the proxy variables hold for all but loopback.
+/// A client for `url`. As in Go, the proxy variables hold for all but loopback and the cluster.
 pub(super) fn builder(url: &str, tls: ClientConfig) -> ClientBuilder {
     let builder = https::external(tls).timeout(TIMEOUT);
-    if is_loopback(url) { builder.no_proxy() } else { builder }
+    if is_loopback(url) { builder.no_proxy() } else { skiff_tls::proxy::from_environment(builder) }
 }
 
 pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {

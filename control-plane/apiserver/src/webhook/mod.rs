@@ -354,6 +354,9 @@ fn client(
     }
     let addresses: Vec<SocketAddr> = ready.iter().map(|ready| ready.address).collect();
     let mut builder = skiff_tls::https::direct(tls).connect_timeout(CONNECT_TIMEOUT);
+    if matches!(endpoint.location, Location::Url(_)) {
+        builder = skiff_tls::proxy::from_environment(builder);
+    }
     if let (Some(host), false) = (url.host_str(), addresses.is_empty()) {
         builder = builder.resolve_to_addrs(host, &addresses);
     }

@@ -25,7 +25,7 @@ pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
         .connect_timeout(CONNECT.min(config.timeout))
         .read_timeout(config.timeout);
     builder = match config.proxy.as_str() {
-        "" => builder,
+        "" => skiff_tls::proxy::from_environment(builder),
         "none" => builder.no_proxy(),
         url => builder.proxy(proxy(url)?.no_proxy(NoProxy::from_string(METADATA))),
     };
