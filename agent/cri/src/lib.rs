@@ -7,6 +7,7 @@
 mod devices;
 mod error;
 pub mod labels;
+mod reply;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +15,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use prost::Message;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
 pub use error::{EndpointError, Error};
 use pb::image_service_client::ImageServiceClient;
 use pb::runtime_service_client::RuntimeServiceClient;
+use reply::Field;
 
 /// The messages of `runtime.v1`.
 #[allow(missing_docs, clippy::all, unreachable_pub)]
@@ -33,7 +36,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The deadline of a pull. The runtime ends one that makes no progress much earlier.
 const PULL_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-/// The largest answer.
+/// The largest list of sandboxes, containers or their stats. It is decoded as it arrives.
+pub const MAX_LIST_BYTES: usize = 256 << 20;
+/// The largest other answer.
 const MAX_MESSAGE: usize = 16 << 20;
 /// gRPC can say no more than eight digits of hours.
 const MAX_TIMEOUT: Duration = Duration::from_secs(1 << 32);
@@ -131,6 +136,10 @@ impl Cri {
         ImageServiceClient::new(self.images.clone()).max_decoding_message_size(MAX_MESSAGE)
     }
 
+    async fn list<T: Message + Default>(&self, method: &str, request: impl Message) -> Result<Vec<T>> {
+        Ok(Box::pin(reply::list(&self.runtime, method, request.encode_to_vec())).await?)
+    }
+
     /// The runtime's name and version.
     pub async fn version(&self) -> Result<pb::VersionResponse> {
         call!(self.runtime(), version, pb::VersionRequest { version: "0.1.0".to_owned() }, STATUS_TIMEOUT)
@@ -180,12 +189,12 @@ impl Cri {
     /// The sandboxes of the pod with a UID, or all.
     pub async fn sandboxes(&self, pod: Option<&str>) -> Result<Vec<pb::PodSandbox>> {
         let filter = Some(pb::PodSandboxFilter { label_selector: of_pod(pod) });
-        Ok(call!(self.runtime(), list_pod_sandbox, pb::ListPodSandboxRequest { filter })?.items)
+        self.list("ListPodSandbox", pb::ListPodSandboxRequest { filter }).await
     }
 
     /// What the ready sandboxes and their containers use.
     pub async fn sandbox_stats(&self) -> Result<Vec<pb::PodSandboxStats>> {
-        Ok(call!(self.runtime(), list_pod_sandbox_stats, pb::Empty {})?.stats)
+        self.list("ListPodSandboxStats", pb::Empty {}).await
     }
 
     /// What one sandbox uses.
@@ -224,18 +233,18 @@ impl Cri {
     /// The containers of the pod with a UID, or all.
     pub async fn containers(&self, pod: Option<&str>) -> Result<Vec<pb::Container>> {
         let filter = Some(pb::ContainerFilter { label_selector: of_pod(pod) });
-        Ok(call!(self.runtime(), list_containers, pb::ListContainersRequest { filter })?.containers)
+        self.list("ListContainers", pb::ListContainersRequest { filter }).await
     }
 
     /// What the containers use.
     pub async fn container_stats(&self) -> Result<Vec<pb::ContainerStats>> {
-        Ok(call!(self.runtime(), list_container_stats, pb::ListContainerStatsRequest { filter: None })?.stats)
+        self.list("ListContainerStats", pb::ListContainerStatsRequest { filter: None }).await
     }
 
     /// What the containers of one sandbox use.
     pub async fn container_stats_of(&self, sandbox: &str) -> Result<Vec<pb::ContainerStats>> {
         let filter = Some(pb::ContainerStatsFilter { pod_sandbox_id: sandbox.to_owned() });
-        Ok(call!(self.runtime(), list_container_stats, pb::ListContainerStatsRequest { filter })?.stats)
+        self.list("ListContainerStats", pb::ListContainerStatsRequest { filter }).await
     }
 
     /// Changes the limits of a running container.
@@ -257,9 +266,32 @@ impl Cri {
         cmd: Vec<String>,
         timeout: i64,
     ) -> Result<pb::ExecSyncResponse> {
+        self.exec_sync_truncated(container, cmd, timeout, MAX_MESSAGE).await
+    }
+
+    /// The same, with only the first `max_bytes` of stdout and of stderr. The rest is never held.
+    pub async fn exec_sync_truncated(
+        &self,
+        container: &str,
+        cmd: Vec<String>,
+        timeout: i64,
+        max_bytes: usize,
+    ) -> Result<pb::ExecSyncResponse> {
         let deadline = if timeout > 0 { TIMEOUT.saturating_add(seconds(timeout)) } else { MAX_TIMEOUT };
         let request = pb::ExecSyncRequest { container_id: container.to_owned(), cmd, timeout };
-        call!(self.runtime(), exec_sync, request, deadline)
+        let mut response = pb::ExecSyncResponse::default();
+        let set = |number: u64, value: Field| {
+            match (number, value) {
+                (1, Field::Bytes(bytes)) => response.stdout = bytes,
+                (2, Field::Bytes(bytes)) => response.stderr = bytes,
+                (3, Field::Varint(code)) => response.exit_code = code as i32,
+                _ => {}
+            }
+            Ok(())
+        };
+        Box::pin(reply::call(&self.runtime, "ExecSync", request.encode_to_vec(), deadline, max_bytes, set))
+            .await?;
+        Ok(response)
     }
 
     /// A URL, good for one use, that streams a command.
