@@ -23,6 +23,8 @@ use crate::tree;
 
 const DATA: &str = "..data";
 const STAGED_DATA: &str = "..data_tmp";
+/// For a tree with more entries, syncing its whole filesystem once is faster.
+const MAX_SINGLE_SYNCS: usize = 64;
 
 /// Makes `dir` hold `payload`. After a failure it holds what it held before.
 pub(crate) fn write(dir: &Path, payload: &Payload) -> Result<(), PathError> {
@@ -75,12 +77,22 @@ fn write_tree(root: &Path, payload: &Payload) -> Result<(), PathError> {
         let path = root.join(path);
         write_file(&path, file, payload.fs_group).context("write", &path)?;
     }
-    Ok(())
+    sync_tree(root, payload).context("sync", root)
+}
+
+/// After a power cut, the tree that `..data` names serves until its sources can be read again.
+fn sync_tree(root: &Path, payload: &Payload) -> io::Result<()> {
+    let paths: Vec<&str> =
+        payload.files().keys().map(String::as_str).chain(payload.folders()).chain([""]).collect();
+    if paths.len() > MAX_SINGLE_SYNCS {
+        return Ok(rustix::fs::syncfs(fs::File::open(root)?)?);
+    }
+    paths.iter().try_for_each(|path| fs::File::open(root.join(path))?.sync_all())
 }
 
 fn write_file(path: &Path, file: &File, group: Option<u32>) -> io::Result<()> {
     let mut output = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    output.write_all(&file.data)?;
+    output.write_all(file.data.bytes())?;
     fchown(&output, file.owner, group)?;
     output.set_permissions(Permissions::from_mode(file.mode))
 }
@@ -99,11 +111,11 @@ fn holds(root: &Path, payload: &Payload) -> io::Result<bool> {
         let path = root.join(path);
         let found = path.symlink_metadata()?;
         let is_same = found.is_file()
-            && found.len() == file.data.len() as u64
+            && found.len() == file.data.bytes().len() as u64
             && found.mode() & 0o7777 == file.mode
             && file.owner.is_none_or(|owner| owner == found.uid())
             && payload.fs_group.is_none_or(|group| group == found.gid())
-            && fs::read(&path)? == file.data;
+            && fs::read(&path)? == file.data.bytes();
         if !is_same {
             return Ok(false);
         }

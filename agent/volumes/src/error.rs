@@ -71,6 +71,17 @@ pub enum VolumeError {
     /// A kind of volume, or of source in a projected volume, that this node does not have.
     #[error("{0} volumes are not supported on this node")]
     Unsupported(&'static str),
+    /// The pod's volumes would cost the node too much.
+    #[error("the pod exceeds the limit of {limit} {what}")]
+    Limit {
+        /// The limit.
+        limit: usize,
+        /// What it counts.
+        what: &'static str,
+    },
+    /// The volumes in memory of the pod's namespace would exceed its share, of so many bytes.
+    #[error("the namespace exceeds its limit of {} KiB of memory-backed volumes on this node", .0 >> 10)]
+    MemoryBudget(u64),
     /// An emptyDir's medium is unknown.
     #[error("unknown storage medium {0:?}")]
     UnknownMedium(String),
@@ -142,6 +153,7 @@ impl VolumeError {
             Self::Downward(_)
                 | Self::InvalidPath { .. }
                 | Self::InvalidField { .. }
+                | Self::Limit { .. }
                 | Self::Unsupported(_)
                 | Self::UnknownMedium(_)
                 | Self::NoHugePages(_)

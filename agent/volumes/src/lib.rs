@@ -4,10 +4,13 @@
 
 mod atomic_writer;
 mod cleanup;
+mod content;
 mod empty_dir;
 mod error;
 mod host_path;
 mod layout;
+mod limits;
+mod memory;
 mod mounts;
 mod nested;
 mod payload;
@@ -32,6 +35,7 @@ use tokio::time::Instant;
 use error::Context;
 pub use error::{PathError, SubPathCause, SubPathError, TearDownError, VolumeError, VolumeFailure};
 pub use layout::volume_dirs;
+pub use limits::check_limits;
 pub use persistent::{FsGroup, MountOptions, MountWarning, Mounted, Mounter};
 pub use pod_volumes::PodVolumes;
 pub use spec::mounted as mounted_volumes;
@@ -110,8 +114,10 @@ pub async fn unmount_persistent(pod_dir: &Path) -> Result<(), TearDownError> {
 ///
 /// Files in the bare mount point of a persistent volume or a subPath stay: see [`TearDownError::NotEmpty`].
 pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
+    in_pod_dir(pod_dir, |pod_dir| mounts::unmount_all(pod_dir, pod_dir).map_err(TearDownError::Unmount))
+        .await?;
+    memory::release(pod_dir);
     in_pod_dir(pod_dir, |pod_dir| {
-        mounts::unmount_all(pod_dir, pod_dir).map_err(TearDownError::Unmount)?;
         let kept =
             cleanup::remove_pod_dir(pod_dir).context("remove", pod_dir).map_err(TearDownError::Remove)?;
         if kept.is_empty() { Ok(()) } else { Err(TearDownError::NotEmpty(kept)) }

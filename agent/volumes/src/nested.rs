@@ -1,32 +1,43 @@
 //! The mount points of volumes that a container mounts below a projected volume. That one is read-only in the
 //! container, so the runtime cannot create them. Upstream: pkg/volume/util/nested_volumes.go.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use skiff_kube::core::Pod;
+use skiff_kube::core::{Pod, VolumeMount};
 use skiff_kube::pod;
 
 use crate::error::{Context, PathError};
 
-/// Where other mounts lie within a volume, relative to it.
-pub(crate) fn mount_points(pod: &Pod, volume: &str) -> Vec<PathBuf> {
-    let absolute = |path: &str| Path::new("/").join(path);
+/// By the name of the outer volume.
+pub(crate) type MountPoints<'a> = BTreeMap<&'a str, Vec<PathBuf>>;
+
+pub(crate) fn has_sub_path(mount: &VolumeMount) -> bool {
+    [&mount.sub_path, &mount.sub_path_expr].into_iter().flatten().any(|path| !path.is_empty())
+}
+
+/// Where other mounts lie directly within each volume, relative to it.
+pub(crate) fn mount_points(pod: &Pod) -> MountPoints<'_> {
     // Names that begin with two dots are the atomic writer's.
     let is_plain = |part: Component<'_>| matches!(part, Component::Normal(name) if !name.as_encoded_bytes().starts_with(b".."));
-    let mut points = Vec::new();
+    let mut points = MountPoints::new();
     for mounts in pod::containers(pod).filter_map(|container| container.volume_mounts.as_ref()) {
-        for outer in mounts.iter().filter(|mount| mount.name == volume) {
-            if [&outer.sub_path, &outer.sub_path_expr].into_iter().flatten().any(|path| !path.is_empty()) {
-                continue;
+        // Sorted by components, so that a mount is followed by all that lie within it.
+        let sorted: BTreeMap<_, _> =
+            mounts.iter().map(|mount| (Path::new("/").join(&mount.mount_path), mount)).collect();
+        let mut enclosing: Vec<(PathBuf, &VolumeMount)> = Vec::new();
+        for (path, mount) in sorted {
+            while enclosing.pop_if(|(root, _)| !path.starts_with(root)).is_some() {}
+            if let Some((root, outer)) = enclosing.last().filter(|(_, outer)| !has_sub_path(outer))
+                && let Ok(below) = path.strip_prefix(root)
+                && below.components().all(is_plain)
+            {
+                points.entry(outer.name.as_str()).or_default().push(below.to_owned());
             }
-            let root = absolute(&outer.mount_path);
-            let below = mounts
-                .iter()
-                .filter_map(|inner| Some(absolute(&inner.mount_path).strip_prefix(&root).ok()?.to_owned()));
-            points.extend(below.filter(|path| path != Path::new("") && path.components().all(is_plain)));
+            enclosing.push((path, mount));
         }
     }
     points
@@ -53,7 +64,7 @@ pub(crate) fn create(dir: &Path, mount_points: &[PathBuf]) -> Result<(), PathErr
 
 #[cfg(test)]
 mod tests {
-    use skiff_kube::core::{Container, PodSpec, VolumeMount};
+    use skiff_kube::core::{Container, PodSpec};
 
     use super::*;
 
@@ -66,6 +77,7 @@ mod tests {
         };
         let inner = [
             "/etc/app/a/b",
+            "/etc/app/a/b/deeper",
             "etc/app/c/",
             "/etc/app/key/d",
             "/etc/app/../e",
@@ -78,7 +90,7 @@ mod tests {
             spec: Some(PodSpec { containers: vec![container], ..PodSpec::default() }),
             ..Pod::default()
         };
-        let points = mount_points(&pod, "outer");
+        let points = mount_points(&pod).remove("outer").unwrap();
         assert_eq!(points, ["a/b", "c", "key/d"].map(PathBuf::from));
 
         let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::VolumeError;
+use crate::content::Content;
+use crate::{DiskUsage, VolumeError};
 
 const DEFAULT_MODE: i32 = 0o644;
 const MAX_PATH: usize = 4096;
@@ -11,7 +12,7 @@ const MAX_FILE_NAME: usize = 255;
 /// No `Debug`: it may hold secrets.
 #[derive(Hash)]
 pub(crate) struct File {
-    pub(crate) data: Vec<u8>,
+    pub(crate) data: Content,
     /// With what fsGroup adds.
     pub(crate) mode: u32,
     pub(crate) owner: Option<u32>,
@@ -33,7 +34,7 @@ impl Payload {
     pub(crate) fn insert(
         &mut self,
         path: &str,
-        data: &[u8],
+        data: Content,
         mode: Option<i32>,
         owner: Option<u32>,
     ) -> Result<(), VolumeError> {
@@ -49,7 +50,7 @@ impl Payload {
             mode => return Err(VolumeError::invalid("mode", mode, "must be between 0 and 0777 (octal)")),
         };
         let mode = if self.fs_group.is_some() { mode | 0o440 } else { mode };
-        self.files.insert(path, File { data: data.to_owned(), mode, owner });
+        self.files.insert(path, File { data, mode, owner });
         Ok(())
     }
 
@@ -60,6 +61,14 @@ impl Payload {
     /// The folders that hold the files, each after its parent.
     pub(crate) fn folders(&self) -> BTreeSet<&str> {
         self.files.keys().flat_map(|path| ancestors(path)).collect()
+    }
+
+    /// What it takes in a tmpfs.
+    pub(crate) fn usage(&self) -> DiskUsage {
+        let page = rustix::param::page_size();
+        let bytes =
+            self.files.values().map(|file| file.data.bytes().len().next_multiple_of(page) as u64).sum();
+        DiskUsage { bytes, inodes: (self.files.len() + self.folders().len()) as u64 }
     }
 
     /// The names at the top of the volume.

@@ -2,20 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::join_all;
 use skiff_kube::core::Pod;
-use skiff_kube::{Backoff, ResourceList};
+use skiff_kube::{Backoff, Object, ResourceList};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::empty_dir::{self, Medium};
-use crate::projected::{self, Inputs, Tokens};
+use crate::error::PathError;
+use crate::memory::Owner;
+use crate::projected::{self, Inputs, Pass, Tokens};
 use crate::spec::{self, Projected, Source};
+use crate::{DiskUsage, atomic_writer, blocking, check_limits, host_path, layout, nested, sub_path};
 use crate::{RETRY, SetUp, Sources, SubPathCause, SubPathError, Volume, VolumeError, VolumeFailure};
-use crate::{atomic_writer, blocking, host_path, layout, nested, sub_path};
 
 /// The volumes of one pod. Dropping it changes nothing on disk, and a new one adopts what is there.
 pub struct PodVolumes {
@@ -34,6 +36,23 @@ struct PodDir {
 }
 
 impl PodDir {
+    /// Runs `write` on a volume's directory, within the budget if the medium is memory.
+    async fn fill(
+        &self,
+        pod: &Pod,
+        dir: PathBuf,
+        medium: Medium,
+        usage: DiskUsage,
+        write: impl FnOnce(&Path) -> Result<(), PathError> + Send + 'static,
+    ) -> Result<(), VolumeError> {
+        let owner = Owner { namespace: pod.namespace().to_owned(), pod_dir: self.path.clone() };
+        self.run(move || match medium {
+            Medium::Disk => Ok(write(&dir)?),
+            _ => owner.fill(&dir, usage, || Ok(write(&dir)?)),
+        })
+        .await
+    }
+
     async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         let guard = self.lock.clone().lock_owned().await;
         blocking(move || {
@@ -64,12 +83,19 @@ impl PodVolumes {
     /// Call it at every change of the pod or of a source, and at [`SetUp::refresh_at`].
     pub async fn set_up(&mut self, pod: &Pod, allocatable: &ResourceList, sources: &dyn Sources) -> SetUp {
         let mut mounted = spec::mounted(pod);
+        if let (Err(error), Some(last)) = (check_limits(pod), mounted.last()) {
+            return SetUp {
+                failures: vec![VolumeFailure { volume: (*last).to_owned(), error }],
+                refresh_at: None,
+            };
+        }
         mounted.retain(|name| !self.external.contains_key(*name));
         self.states.retain(|name, _| mounted.contains(name.as_str()));
         for name in mounted {
             self.states.entry(name.to_owned()).or_insert_with(State::new);
         }
-        let inputs = Inputs { pod, allocatable, sources };
+        let (mount_points, pass) = (nested::mount_points(pod), Pass::default());
+        let inputs = Inputs { pod, allocatable, sources, mount_points: &mount_points, pass: &pass };
         let mut reconciles = Vec::new();
         for (name, state) in &mut self.states {
             reconciles.push(state.reconcile(&self.pod_dir, name, inputs));
@@ -158,9 +184,9 @@ impl State {
             Source::EmptyDir(source) => {
                 let medium = Medium::of(&source, inputs.pod, inputs.allocatable)?;
                 let fs_group = spec::fs_group(inputs.pod)?;
-                let dir = layout::volume_dir(&pod_dir.path, "empty-dir", name);
-                let path =
-                    pod_dir.run(move || empty_dir::set_up(&dir, medium, fs_group).map(|()| dir)).await?;
+                let path = layout::volume_dir(&pod_dir.path, "empty-dir", name);
+                let create = move |dir: &Path| empty_dir::set_up(dir, medium, fs_group);
+                pod_dir.fill(inputs.pod, path.clone(), medium, DiskUsage::default(), create).await?;
                 Volume::Path { path, read_only: false, managed: true }
             }
             Source::HostPath(source) => {
@@ -208,7 +234,8 @@ impl State {
         volume: &Projected<'_>,
         inputs: Inputs<'_>,
     ) -> Result<(), VolumeError> {
-        let payload = projected::collect(volume, &self.tokens, inputs).await?;
+        let mount_points = inputs.mount_points.get(name).cloned().unwrap_or_default();
+        let payload = projected::collect(volume, &self.tokens, &mount_points, inputs).await?;
         let digest = Some(self.hasher.hash_one(&payload));
         if self.digest != digest {
             self.digest = None;
@@ -217,13 +244,13 @@ impl State {
             } else {
                 Medium::Disk
             };
-            let mount_points = nested::mount_points(inputs.pod, name);
-            let write = move || {
-                empty_dir::set_up(&dir, medium, payload.fs_group)?;
-                atomic_writer::write(&dir, &payload)?;
-                nested::create(&dir, &mount_points)
+            let usage = payload.usage();
+            let write = move |dir: &Path| {
+                empty_dir::set_up(dir, medium, payload.fs_group)?;
+                atomic_writer::write(dir, &payload)?;
+                nested::create(dir, &mount_points)
             };
-            pod_dir.run(write).await?;
+            pod_dir.fill(inputs.pod, dir, medium, usage, write).await?;
             self.digest = digest;
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 mod device;
 mod kinds;
+mod limits;
 mod local;
 mod projected;
 mod sub_path;
