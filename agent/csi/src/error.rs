@@ -44,6 +44,14 @@ pub enum Error {
         /// `Persistent` or `Ephemeral`.
         mode: &'static str,
     },
+    /// The volume cannot be unstaged yet.
+    #[error("the device mount path {staging:?} is still mounted by other references {references:?}")]
+    StillMounted {
+        /// Its staging path.
+        staging: PathBuf,
+        /// The first of its other mount points.
+        references: Vec<PathBuf>,
+    },
     /// A request to the API server has failed.
     #[error("cannot {action}: {source}")]
     Api {

@@ -17,7 +17,7 @@ type Result<T> = result::Result<T, Error>;
 pub(crate) const REGISTRY: &str = "plugins_registry";
 pub(crate) const PERSISTENT: &str = "Persistent";
 pub(crate) const EPHEMERAL: &str = "Ephemeral";
-const PLUGIN: &str = "plugins/kubernetes.io/csi";
+pub(crate) const PLUGIN: &str = "plugins/kubernetes.io/csi";
 const DEVICES: &str = "plugins/kubernetes.io/csi/volumeDevices";
 const POD_VOLUMES: &str = "volumes/kubernetes.io~csi";
 const POD_DEVICES: &str = "volumeDevices/kubernetes.io~csi";
@@ -230,7 +230,8 @@ fn write_data(file: &Path, data: &VolData) -> Result<()> {
         let mut out = fs::File::create(&draft)?;
         out.write_all(&serde_json::to_vec(&data)?)?;
         out.sync_all()?;
-        fs::rename(draft, file)
+        fs::rename(draft, file)?;
+        fs::File::open(parent(file))?.sync_all()
     };
     write().map_err(Error::file("write", file))
 }

@@ -11,6 +11,7 @@ mod events;
 mod expander;
 mod layout;
 mod mount;
+mod mount_table;
 mod node_info;
 mod operations;
 mod plugin_manager;
@@ -31,6 +32,7 @@ use tokio::sync::{Notify, watch};
 
 pub use error::Error;
 pub use mount::Mount;
+pub use mount_table::supports_selinux_relabel;
 
 /// The messages of `csi.v1` and `pluginregistration`.
 #[allow(clippy::all, unreachable_pub, dead_code)]

@@ -5,6 +5,8 @@
 //! before NodeStageVolume and removed after NodeUnstageVolume. So whatever a kill or a timeout interrupts, the pod's
 //! directory leads to all that may have to be undone.
 
+use std::collections::HashSet;
+
 use futures::future::join_all;
 use tonic::Code;
 
@@ -12,7 +14,7 @@ use crate::client::Client;
 use crate::events::Events;
 use crate::layout::{self, Record};
 use crate::state::{Lock, State};
-use crate::{Context, Error, blocking, pb};
+use crate::{Context, Error, blocking, mount_table, pb};
 
 /// All that the calls need, so that none waits for the API server while it has the volume's lock.
 pub(crate) struct SetUp {
@@ -94,7 +96,8 @@ pub(crate) async fn tear_down(context: &Context, pod_uid: &str) -> Result<(), Er
     context.update(|state| {
         state.records.retain(|_, record| record.pod_uid != pod_uid);
         let State { staged, records, .. } = state;
-        staged.retain(|staging| records.values().any(|record| record.staging() == *staging));
+        let used: HashSet<_> = records.values().map(Record::staging).collect();
+        staged.retain(|staging| used.contains(staging));
     });
     Ok(())
 }
@@ -111,6 +114,7 @@ async fn undo(context: &Context, record: &Record) -> Result<(), Error> {
 
     let last = context.state.borrow().is_last(record);
     if last && on_disk(record, Record::has_staging).await? {
+        on_disk(record, |record| mount_table::check_unreferenced(&record.staging())).await?;
         context.update(|state| state.staged.retain(|path| *path != staging));
         let staging_target_path = staging.display().to_string();
         gone(driver.unstage(pb::NodeUnstageVolumeRequest { volume_id, staging_target_path }).await)?;

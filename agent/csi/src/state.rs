@@ -52,7 +52,15 @@ impl State {
     /// Whether no other target is published from the same staging path.
     pub(crate) fn is_last(&self, record: &Record) -> bool {
         let (target, staging) = (record.target(), record.staging());
-        self.records.iter().all(|(path, other)| *path == target || other.staging() != staging)
+        // Comparing names first saves a hash for every other volume of the node.
+        let is_alike = |other: &Record| {
+            other.data.volume_handle == record.data.volume_handle
+                || (other.block && other.data.spec_vol_id == record.data.spec_vol_id)
+        };
+        !self
+            .records
+            .iter()
+            .any(|(path, other)| is_alike(other) && *path != target && other.staging() == staging)
     }
 }
 

@@ -66,10 +66,18 @@ fn a_volume_is_attached_staged_once_and_published_for_each_pod() {
     assert_eq!(json!(publish.volume_context), context);
 
     ns.delete_pod("writer");
+    let elsewhere = format!("/run/elsewhere-{name}");
+    ns.node.host.script(&format!("mkdir {elsewhere}; mount --bind {} {elsewhere}", stage.staging));
     assert_eq!(driver.paths("data"), [stage.staging, read_only.target]);
-    ns.delete_pod("reader");
+    ns.kubectl().ok("delete pod reader --wait=false");
+    ns.wait_event("reader", "FailedUnmount", &elsewhere);
+    assert!(driver.calls_of(Unstage, "data").is_empty());
+    ns.node.host.script(&format!("umount {elsewhere}"));
+    ns.wait_deleted("reader");
     let methods: Vec<_> = driver.calls().iter().map(|call| call.method).collect();
-    assert_eq!(methods, [Stage, Publish, Publish, Unpublish, Unpublish, Unstage]);
+    // Each attempt at the tear-down unpublishes again.
+    assert_eq!(methods[..5], [Stage, Publish, Publish, Unpublish, Unpublish]);
+    assert_eq!((methods.last(), driver.calls_of(Unstage, "data").len()), (Some(&Unstage), 1));
     storage.assert_released("data");
 }
 
