@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use skiff_cri::pb;
 
-use crate::Config;
+use crate::{Config, files};
 
 /// The ids of one pod. The first range of this length stays the host's.
 const LENGTH: u32 = 1 << 16;
@@ -63,7 +63,7 @@ impl UserNamespaces {
         let first = free.ok_or_else(|| io::Error::other("no range of ids is free"))?;
         used.insert(first, uid.to_owned());
         drop(used);
-        let written = fs::write(config.pod_dir(uid).join(FILE), first.to_string());
+        let written = files::replace(&config.pod_dir(uid).join(FILE), first.to_string().as_bytes());
         written.map(|()| mapping(first)).inspect_err(|_| self.release(uid))
     }
 

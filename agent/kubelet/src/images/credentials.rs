@@ -19,24 +19,27 @@ use super::reference::canonical_registry;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Credential {
     pub(super) auth: AuthConfig,
-    /// The UID of its Secret; `None` for the node's own, which every pod may use.
-    pub(super) secret: Option<String>,
+    /// The UID of its Secret, or its service account; `None` for the node's own, which every pod may use.
+    pub(super) owner: Option<String>,
 }
 
 impl Credential {
     /// Stands for it without showing it.
     pub(super) fn digest(&self) -> String {
         let AuthConfig { username, password, identity_token, registry_token, .. } = &self.auth;
-        let digest = Sha256::digest(format!("{:?}", (username, password, identity_token, registry_token)));
-        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+        sha256(&format!("{:?}", (username, password, identity_token, registry_token)))
     }
 }
 
-#[derive(Default, Deserialize)]
+pub(super) fn sha256(text: &str) -> String {
+    format!("{:x}", Sha256::digest(text))
+}
+
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-struct Entry {
+pub(super) struct Entry {
     username: String,
-    password: String,
+    pub(super) password: String,
     auth: String,
     identitytoken: String,
     registrytoken: String,
@@ -72,7 +75,11 @@ pub(super) fn of_node(root_dir: &Path, repository: &str) -> Vec<Credential> {
 }
 
 /// The most specific first.
-fn matching(entries: BTreeMap<String, Entry>, repository: &str, secret: Option<&str>) -> Vec<Credential> {
+pub(super) fn matching(
+    entries: BTreeMap<String, Entry>,
+    repository: &str,
+    owner: Option<&str>,
+) -> Vec<Credential> {
     let mut entries: Vec<_> = entries
         .into_iter()
         .filter_map(|(key, entry)| Some((specificity(&key, repository)?, entry)))
@@ -88,13 +95,13 @@ fn matching(entries: BTreeMap<String, Entry>, repository: &str, secret: Option<&
             pair.map_or((entry.username, entry.password), |(user, password)| (user.into(), password.into()));
         let (identity_token, registry_token) = (entry.identitytoken, entry.registrytoken);
         let auth = AuthConfig { username, password, identity_token, registry_token, ..Default::default() };
-        (auth != AuthConfig::default()).then(|| Credential { auth, secret: secret.map(str::to_owned) })
+        (auth != AuthConfig::default()).then(|| Credential { auth, owner: owner.map(str::to_owned) })
     };
     entries.into_iter().filter_map(|(_, entry)| credential(entry)).collect()
 }
 
 /// How closely a key such as `https://*.example.com:5000/team` covers a repository; `None` if it does not.
-fn specificity(key: &str, repository: &str) -> Option<(usize, bool)> {
+pub(super) fn specificity(key: &str, repository: &str) -> Option<(usize, bool)> {
     let key = key.split_once("://").map_or(key, |(_, rest)| rest);
     let (host, path) = key.split_once('/').unwrap_or((key, ""));
     let path = ["v1/", "v2/"].iter().find_map(|version| path.strip_prefix(version)).unwrap_or(path);

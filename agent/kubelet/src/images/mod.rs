@@ -2,15 +2,18 @@
 
 mod credentials;
 mod gc;
+mod intents;
+mod provider;
 mod pulls;
 mod records;
 mod reference;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use skiff_cri::pb;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::Instant;
 
 pub(crate) use gc::{Collector, remove_unused};
@@ -21,6 +24,11 @@ use crate::Config;
 /// What the pods of a node share about images.
 pub(crate) struct Images {
     pulls: Semaphore,
+    /// A pull takes one of its namespace's permits first, so that a namespace has few places in the node's queue.
+    namespaces: Mutex<HashMap<String, Weak<Semaphore>>>,
+    providers: provider::Providers,
+    /// Set once the pulls that a crash has interrupted are recorded.
+    recovered: OnceCell<()>,
     /// When each image, by its id, was last needed or seen in use.
     last_used: Mutex<HashMap<String, Instant>>,
     /// The age of the other images counts from here.
@@ -33,6 +41,9 @@ impl Images {
     pub(crate) fn new(config: &Config) -> Images {
         Images {
             pulls: Semaphore::new(config.max_parallel_image_pulls),
+            namespaces: Mutex::default(),
+            providers: provider::Providers::load(config),
+            recovered: OnceCell::new(),
             last_used: Mutex::default(),
             started: Instant::now(),
             listed: Mutex::default(),
@@ -46,6 +57,17 @@ impl Images {
             ids.difference(&before).for_each(|id| self.touch(id));
             self.last_used.lock().retain(|id, _| ids.contains(id) || !before.contains(id));
         }
+    }
+
+    /// Where pulls run in parallel, a namespace with a slow registry leaves a place for the others.
+    fn permits_of(&self, namespace: &str, config: &Config) -> Arc<Semaphore> {
+        let mut all = self.namespaces.lock();
+        all.retain(|_, permits| permits.strong_count() > 0);
+        all.get(namespace).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let permits = Arc::new(Semaphore::new(config.max_parallel_image_pulls.saturating_sub(1).max(1)));
+            all.insert(namespace.to_owned(), Arc::downgrade(&permits));
+            permits
+        })
     }
 
     fn touch(&self, id: &str) {

@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::credentials::{self, Credential};
+use super::intents::{self, Intent};
+use super::provider::Requester;
 use super::records::Record;
 use super::reference::Reference;
 use crate::context::Context;
@@ -25,6 +27,12 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_se
 const ERROR_SHOWN: Duration = Duration::from_secs(5);
 /// How often a missing image is looked for, since it may be imported.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
+/// How much of a pod's pull secrets is parsed, and how many of their credentials are tried for an image.
+const MAX_SECRET_BYTES: usize = 256 << 10;
+const MAX_SECRETS: usize = 64;
+const MAX_CREDENTIALS: usize = 32;
+/// How much of a runtime's error, which quotes the registry, is kept.
+const MAX_ERROR: usize = 4096;
 
 /// An image that a container needs.
 pub(crate) struct Wanted<'a> {
@@ -63,8 +71,8 @@ enum State {
 struct Pull {
     state: State,
     backoff: Backoff,
-    /// What it was tried with; others are tried at once.
-    credentials: Vec<Credential>,
+    /// The digests of the credentials that it was tried with; others are tried at once.
+    tried: Vec<String>,
 }
 
 /// The pulls of one pod, by container and image.
@@ -109,7 +117,11 @@ impl Pulls {
                         } else {
                             error.to_string()
                         };
-                        State::Failed { error, at: now, retry: now + pull.backoff.delay() }
+                        State::Failed {
+                            error: error.chars().take(MAX_ERROR).collect(),
+                            at: now,
+                            retry: now + pull.backoff.delay(),
+                        }
                     }
                 };
             }
@@ -122,12 +134,19 @@ impl Pulls {
             }
         }
 
+        context
+            .images
+            .recovered
+            .get_or_try_init(|| intents::recover(&context.config.root_dir, &context.cri))
+            .await?;
+        let requester = Requester::of(wanted.pod);
         let policy = wanted.policy.unwrap_or(if reference.is_latest { "Always" } else { "IfNotPresent" });
         let present = context.cri.image_status(&reference.tagged).await?;
         let mut credentials = pull_secrets(&context, wanted, &reference.repository).await;
         if let Some(image) = present.as_ref().filter(|_| policy != "Always") {
             let (record, own) = (Record::of(&context.config.root_dir, &image.id), credentials.clone());
-            if blocking(move || record.allows(&own)).await {
+            let account = requester.record_entry();
+            if blocking(move || record.allows(&own, account.as_deref())).await {
                 context.recorder.normal(
                     wanted.reference,
                     "Pulled",
@@ -145,7 +164,8 @@ impl Pulls {
         let (root_dir, repository) = (context.config.root_dir.clone(), reference.repository.clone());
         credentials.extend(blocking(move || credentials::of_node(&root_dir, &repository)).await);
 
-        let earlier = self.pulls.get(&key).filter(|pull| pull.credentials == credentials);
+        let tried: Vec<String> = credentials.iter().map(Credential::digest).collect();
+        let earlier = self.pulls.get(&key).filter(|pull| pull.tried == tried);
         if let Some(Pull { state: State::Failed { error, at, retry }, .. }) = earlier
             && Instant::now() < *retry
         {
@@ -165,34 +185,71 @@ impl Pulls {
             user_specified_image: name.to_owned(),
             runtime_handler: wanted.handler.to_owned(),
         };
-        let request = pb::PullImageRequest {
-            image: Some(image),
-            auth: None,
-            sandbox_config: Some(wanted.sandbox.clone()),
+        // A runtime chooses its snapshotter and its pull cgroup by these. The rest may be large.
+        let sandbox = pb::PodSandboxConfig {
+            metadata: wanted.sandbox.metadata.clone(),
+            annotations: wanted.sandbox.annotations.clone(),
+            linux: wanted.sandbox.linux.as_ref().map(|linux| pb::LinuxPodSandboxConfig {
+                cgroup_parent: linux.cgroup_parent.clone(),
+                ..Default::default()
+            }),
+            ..Default::default()
         };
-        let work = pull(
-            context.clone(),
-            wanted.reference.clone(),
-            request,
-            credentials.clone(),
-            present.map(|image| image.id),
-        );
-        self.pulls
-            .insert(key, Pull { state: State::Pulling(Job::spawn(&self.wake, work)), backoff, credentials });
+        let request = pb::PullImageRequest { image: Some(image), auth: None, sandbox_config: Some(sandbox) };
+        let (container, present) = (wanted.reference.clone(), present.map(|image| image.id));
+        let permits = context.images.permits_of(wanted.pod.namespace(), &context.config);
+        context.recorder.normal(wanted.reference, "Pulling", format!("Pulling image {name:?}"));
+        let queued = Instant::now();
+        let work = async move {
+            let _turn = permits.acquire().await;
+            let (provided, failures) = context
+                .images
+                .providers
+                .credentials(&context.client, &requester, &reference.repository)
+                .await;
+            for message in failures {
+                context.recorder.warning(&container, "FailedToRetrieveImageCredentials", message);
+            }
+            credentials.extend(provided);
+            pull(context, container, request, credentials, present, queued).await
+        };
+        self.pulls.insert(key, Pull { state: State::Pulling(Job::spawn(&self.wake, work)), backoff, tried });
         Err(Blocked::default())
     }
 }
 
 async fn pull_secrets(context: &Context, wanted: &Wanted<'_>, repository: &str) -> Vec<Credential> {
     let (mut credentials, mut unusable) = (Vec::new(), Vec::new());
-    for secret in
-        spec(wanted.pod).image_pull_secrets.iter().flatten().filter(|secret| !secret.name.is_empty())
-    {
+    let (mut bytes, mut is_cut) = (0, false);
+    for (index, secret) in spec(wanted.pod).image_pull_secrets.iter().flatten().enumerate() {
+        is_cut = index >= MAX_SECRETS;
+        if is_cut {
+            break;
+        } else if secret.name.is_empty() {
+            continue;
+        }
         let found = wanted.sources.secret(&secret.name).await.ok().flatten();
+        bytes += found
+            .iter()
+            .flat_map(|found| found.data.iter().flatten())
+            .map(|(_, value)| value.0.len())
+            .sum::<usize>();
+        is_cut = bytes > MAX_SECRET_BYTES;
+        if is_cut {
+            break;
+        }
         match found.and_then(|found| credentials::of_secret(&found, repository)) {
             Some(more) => credentials.extend(more),
             None => unusable.push(secret.name.as_str()),
         }
+    }
+    if is_cut || credentials.len() > MAX_CREDENTIALS {
+        credentials.truncate(MAX_CREDENTIALS);
+        let message = format!(
+            "Some image pull secrets are ignored: the limits are {MAX_SECRETS} secrets, {MAX_SECRET_BYTES} bytes, \
+             and {MAX_CREDENTIALS} credentials for an image."
+        );
+        context.recorder.warning(&wanted.pod.reference(), "FailedToRetrieveImagePullSecret", message);
     }
     if !unusable.is_empty() {
         let names = unusable.join(", ");
@@ -211,12 +268,16 @@ async fn pull(
     request: pb::PullImageRequest,
     credentials: Vec<Credential>,
     present: Option<String>,
+    queued: Instant,
 ) -> Result<pb::Image, PullError> {
     let name = request.image.as_ref().map(|image| image.user_specified_image.clone()).unwrap_or_default();
-    context.recorder.normal(&reference, "Pulling", format!("Pulling image {name:?}"));
-    let queued = Instant::now();
     let _turn = context.images.pulls.acquire().await;
     let began = Instant::now();
+    // With a present image, recovery could not tell a preloaded one from one that this pull has brought.
+    let is_private = present.is_none() && credentials.iter().any(|credential| credential.owner.is_some());
+    let (root_dir, intended) = (context.config.root_dir.clone(), name.clone());
+    let _intent =
+        blocking(move || is_private.then(|| Intent::record(&root_dir, &intended)).transpose()).await?;
     let mut credentials = credentials.into_iter();
     let mut credential = credentials.next();
     let id = loop {

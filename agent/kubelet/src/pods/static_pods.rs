@@ -51,11 +51,11 @@ enum ManifestError {
 
 /// Keeps a static pod's JSON in its folder, for a kubelet that finds its file changed, gone or broken. It blocks.
 pub(crate) fn remember_static(pod_dir: &Path, json: &[u8]) -> io::Result<()> {
-    let (file, draft) = (pod_dir.join(REMEMBERED), pod_dir.join(format!("{REMEMBERED}.new")));
+    let file = pod_dir.join(REMEMBERED);
     if fs::read(&file).is_ok_and(|known| known == json) {
         return Ok(());
     }
-    fs::write(&draft, json).and_then(|()| fs::rename(draft, file))
+    crate::files::replace(&file, json)
 }
 
 /// The static pods that have a folder.

@@ -111,7 +111,11 @@ async fn exec(context: &Context, target: &Target, action: &ExecAction, limit: Du
         Ok(command) => command,
         Err(error) => return Outcome::Unknown(error.to_string()),
     };
-    match context.cri.exec_sync(&target.id, command, limit.as_secs().cast_signed()).await {
+    match context
+        .cri
+        .exec_sync_truncated(&target.id, command, limit.as_secs().cast_signed(), MAX_OUTPUT)
+        .await
+    {
         Ok(response) if response.exit_code == 0 => Outcome::Success,
         Ok(response) => Outcome::Failure(output(response)),
         Err(error) if error.is_deadline_exceeded() => {
@@ -148,7 +152,7 @@ pub(crate) async fn hook(
 ) -> Result<(), HookError> {
     if let Some(action) = &handler.exec {
         let command = action.command.clone().unwrap_or_default();
-        match context.cri.exec_sync(&target.id, command.clone(), 0).await? {
+        match context.cri.exec_sync_truncated(&target.id, command.clone(), 0, MAX_OUTPUT).await? {
             response if response.exit_code == 0 => Ok(()),
             response => Err(HookError::Exit {
                 command: command.join(" "),

@@ -82,7 +82,9 @@ fn may_run_elsewhere(context: &Context, claim: &Claim<'_>) -> bool {
         let pod = &*state.pod;
         (!state.running.is_empty() || (!state.observed && state.is_active()))
             && pod.namespace() == claim.pod.namespace()
-            && users_of(pod, claim.name)
-                .any(|volume| skiff_volumes::mounted_volumes(pod).contains(volume.name.as_str()))
+            && {
+                let mounted = skiff_volumes::mounted_volumes(pod);
+                users_of(pod, claim.name).any(|volume| mounted.contains(volume.name.as_str()))
+            }
     })
 }

@@ -98,6 +98,10 @@ impl VolumeManager {
     /// ends, it starts no set-up. It never waits.
     pub(crate) fn sync(&mut self, pod: &Pod, history: Option<History>, volumes: &mut PodVolumes) -> bool {
         let (mounted, mut all_ready) = (skiff_volumes::mounted_volumes(pod), true);
+        // `volumes` reports it.
+        if skiff_volumes::check_limits(pod).is_err() {
+            return mounted.is_empty();
+        }
         for volume in declared(pod).filter(|volume| mounted.contains(volume.name.as_str())) {
             let Some(key) = key(pod, volume) else { continue };
             if let Some(history) = history.filter(|_| !self.states.contains_key(&key)) {

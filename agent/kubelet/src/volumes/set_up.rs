@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::claim::{self, Claim, ClaimError};
 use super::{History, Ready, Source, exclusive, stats};
 use crate::context::Context;
+use crate::job::blocking;
 
 /// On a PersistentVolume: a group that its pods get.
 const GID_ANNOTATION: &str = "pv.beta.kubernetes.io/gid";
@@ -170,7 +171,11 @@ impl Operation {
                 self.warn(warning.reason(), format!("volume {:?}: {warning}", self.name));
             }
         }
+        let target = published.path.clone();
+        let relabel =
+            !published.read_only && blocking(move || skiff_csi::supports_selinux_relabel(&target)).await;
         Ok(Ready {
+            relabel,
             path: published.path,
             read_only: published.read_only,
             csi: Some(mount),
