@@ -7,8 +7,6 @@ use super::table::{off, on};
 
 const NO_VPN: &str =
     "Skiff does not start a VPN; start it separately and name its interface in --flannel-iface";
-const NO_CREDENTIAL_PROVIDERS: &str =
-    "image credential providers are not supported; use --private-registry or imagePullSecrets";
 
 #[rustfmt::skip] // one line a flag reads better than eight
 pub(super) const FLAGS: &[Flag] = &[
@@ -36,8 +34,8 @@ pub(super) const FLAGS: &[Flag] = &[
     on(Node, "airgap-extra-registry", Strings, "", "Additional registry to tag imported images under. Repeatable."),
     on(Node, "nonroot-devices", Bool, "false", "Set the owner of a container's devices from the user and group in its securityContext."),
     on(Node, "selinux", Bool, "false", "Enable SELinux labelling in containerd."),
-    off("image-credential-provider-bin-dir", Text, "", NO_CREDENTIAL_PROVIDERS),
-    off("image-credential-provider-config", Text, "", NO_CREDENTIAL_PROVIDERS),
+    on(Node, "image-credential-provider-bin-dir", Text, "/var/lib/rancher/credentialprovider/bin", "Directory of the image credential provider programs."),
+    on(Node, "image-credential-provider-config", Text, "/var/lib/rancher/credentialprovider/config.yaml", "CredentialProviderConfig file, or a directory of them. Providers are used if both paths exist."),
     off("docker", Bool, "false", "cri-dockerd is not built in; run it separately and pass its socket to --container-runtime-endpoint"),
     off("vpn-auth", Text, "", NO_VPN),
     off("vpn-auth-file", Text, "", NO_VPN),

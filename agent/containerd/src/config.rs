@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 /// containerd's state folder, unless [`Config::state_dir`] names another.
-const STATE_DIR: &str = "/run/skiff/containerd";
+pub(crate) const STATE_DIR: &str = "/run/skiff/containerd";
+pub(crate) const PRIVATE_REGISTRY: &str = "/etc/skiff/registries.yaml";
 
 /// The settings of the managed containerd. K3s: `config.Node.Containerd` and `config.Agent`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +38,14 @@ pub struct Config {
     pub airgap_extra_registries: Vec<String>,
     /// `--flannel-backend=none`: the user brings a CNI, in /etc/cni/net.d and /opt/cni/bin.
     pub external_cni: bool,
+    /// The name of the Node, for templates.
+    pub node_name: String,
+    /// What is added to containerd's `NO_PROXY`: the cluster's domain and CIDRs, separated by commas.
+    pub no_proxy: String,
+    /// `--embedded-registry`.
+    pub embedded_registry: bool,
+    /// The kubelet's directory of static pods, where that of the embedded registry goes.
+    pub static_pod_dir: Option<PathBuf>,
 }
 
 impl Config {
@@ -52,11 +61,15 @@ impl Config {
             nonroot_devices: false,
             selinux: false,
             debug: false,
-            private_registry: "/etc/skiff/registries.yaml".into(),
+            private_registry: PRIVATE_REGISTRY.into(),
             disable_default_registry_endpoint: false,
             system_default_registry: None,
             airgap_extra_registries: Vec::new(),
             external_cni: false,
+            node_name: String::new(),
+            no_proxy: String::new(),
+            embedded_registry: false,
+            static_pod_dir: None,
         }
     }
 
@@ -101,7 +114,17 @@ impl Config {
         self.etc_dir().join("certs.d")
     }
 
-    fn system_registry(&self) -> Option<&str> {
+    /// The files that define block I/O and RDT classes, where they exist. Blocks.
+    pub(crate) fn class_configs(&self) -> [Option<PathBuf>; 2] {
+        ["blockio_config.yaml", "rdt_config.yaml"]
+            .map(|name| Some(self.etc_dir().join(name)).filter(|path| path.is_file()))
+    }
+
+    pub(crate) fn sandbox_image(&self) -> String {
+        self.custom_pause_image().unwrap_or_else(crate::images::pause_image_name)
+    }
+
+    pub(crate) fn system_registry(&self) -> Option<&str> {
         self.system_default_registry
             .as_deref()
             .map(|name| name.trim_end_matches('/'))

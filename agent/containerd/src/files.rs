@@ -29,14 +29,17 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<bool, Error> {
         return Ok(false);
     }
     let write = || {
-        fs::create_dir_all(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
-        let new = path.with_extension("new");
+        let (dir, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+        fs::create_dir_all(dir)?;
+        // Hidden from whoever reads every file of the directory.
+        let new = dir.join(format!(".{}.new", name.display()));
         // One that a crash left would keep its mode.
         let _ = fs::remove_file(&new);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&new, path)
+        fs::rename(&new, path)?;
+        fs::File::open(dir)?.sync_all()
     };
     write().map(|()| true).map_err(Error::io("write", path))
 }

@@ -13,11 +13,18 @@ use tracing::warn;
 use crate::{Config, Error, find_program};
 
 const OVERLAYFS: &str = "overlayfs";
+/// The snapshotters that K3s builds into containerd, with the program and the socket of each one's own daemon.
+const REMOTE_SNAPSHOTTERS: [(&str, &str, &str); 3] = [
+    ("stargz", "containerd-stargz-grpc", "/run/containerd-stargz-grpc/containerd-stargz-grpc.sock"),
+    ("fuse-overlayfs", "containerd-fuse-overlayfs-grpc", "/run/containerd-fuse-overlayfs.sock"),
+    ("nix", "nix-snapshotter", "/run/nix-snapshotter/nix-snapshotter.sock"),
+];
 
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) snapshotter: String,
     pub(crate) systemd_cgroup: bool,
+    pub(crate) in_user_namespace: bool,
     /// Negative OOM scores are not allowed; a sandbox that asks for one would not start.
     pub(crate) restrict_oom_score_adj: bool,
     pub(crate) disable_apparmor: bool,
@@ -33,16 +40,35 @@ impl Host {
         let runs_systemd_on_v2 = Path::new("/run/systemd/system").is_dir()
             && Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
         Ok(Host {
-            snapshotter: snapshotter(config)?,
+            snapshotter: snapshotter(config, config.snapshotter.as_deref())?,
+            in_user_namespace,
             systemd_cgroup: config.systemd_cgroup.unwrap_or(runs_systemd_on_v2 && !in_user_namespace),
             restrict_oom_score_adj: in_user_namespace || !may_lower_oom_score,
             disable_apparmor: in_user_namespace || find_program("apparmor_parser").is_none(),
         })
     }
+
+    /// The program and the socket of the snapshotter, if it is a daemon.
+    pub(crate) fn remote_snapshotter(&self) -> Option<(&'static str, &'static str)> {
+        let found = REMOTE_SNAPSHOTTERS.into_iter().find(|(name, ..)| *name == self.snapshotter);
+        found.map(|(_, program, socket)| (program, socket))
+    }
+
+    /// Takes the default snapshotter in place of one whose daemon is not installed. Blocks.
+    pub(crate) fn replace_missing_snapshotter(&mut self, config: &Config) -> Result<(), Error> {
+        if let Some((program, socket)) = self.remote_snapshotter()
+            && !Path::new(socket).exists()
+            && find_program(program).is_none()
+        {
+            let asked = std::mem::replace(&mut self.snapshotter, snapshotter(config, None)?);
+            warn!("--snapshotter {asked} needs {program} to serve {socket}; using {}", self.snapshotter);
+        }
+        Ok(())
+    }
 }
 
-fn snapshotter(config: &Config) -> Result<String, Error> {
-    let asked = config.snapshotter.as_deref().filter(|name| !name.is_empty());
+fn snapshotter(config: &Config, asked: Option<&str>) -> Result<String, Error> {
+    let asked = asked.filter(|name| !name.is_empty());
     if let Some(other) = asked.filter(|name| *name != OVERLAYFS) {
         return Ok(other.to_owned());
     }

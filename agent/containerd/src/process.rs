@@ -17,7 +17,7 @@ use skiff_cri::Cri;
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::config_toml::Setup;
 use crate::files::blocking;
@@ -56,6 +56,10 @@ pub(crate) struct Process {
 impl Process {
     /// Starts containerd, and waits until CRI answers.
     pub(crate) async fn start(setup: &Arc<Setup>, cri: &Cri) -> Result<Process, Error> {
+        let shared = setup.clone();
+        if let Err(error) = blocking(move || shared.refresh()).await {
+            warn!(%error, "keeping containerd's previous configuration");
+        }
         let mut process =
             Process::spawn(setup).await.map_err(Error::io("start", &setup.programs.containerd))?;
         let deadline = Instant::now() + START_TIMEOUT;
@@ -131,7 +135,8 @@ fn spawn_child(setup: &Setup) -> io::Result<(Child, io::PipeReader)> {
     if let Some(level) = level {
         command.arg("--log-level").arg(level);
     }
-    command.env_clear().envs(environment(std::env::vars_os())).env("PATH", &programs.path).current_dir("/");
+    let variables = with_no_proxy(environment(std::env::vars_os()), &config.no_proxy);
+    command.env_clear().envs(variables).env("PATH", &programs.path).current_dir("/");
     let (output, input) = io::pipe()?;
     command.stdin(Stdio::null()).stdout(input.try_clone()?).stderr(input);
     // In a process group of its own, which Ctrl-C in the terminal does not reach.
@@ -152,6 +157,18 @@ fn environment(own: impl Iterator<Item = (OsString, OsString)>) -> Vec<(String, 
     }
     inherited.extend(overrides);
     inherited
+}
+
+/// Adds the cluster's entries to NO_PROXY, which Go prefers to no_proxy. K3s: `setNoProxyEnv`.
+fn with_no_proxy(mut variables: Vec<(String, OsString)>, cluster: &str) -> Vec<(String, OsString)> {
+    let last = |wanted: &str| {
+        let (_, value) = variables.iter().rfind(|(name, _)| name == wanted)?;
+        value.to_str().filter(|value| !value.is_empty())
+    };
+    let own = last("NO_PROXY").or_else(|| last("no_proxy"));
+    let value = own.map_or_else(|| cluster.to_owned(), |own| format!("{own},{cluster}"));
+    variables.push(("NO_PROXY".to_owned(), value.into()));
+    variables
 }
 
 /// What a program prints, if it succeeds. Blocks.
@@ -229,6 +246,17 @@ mod tests {
             given,
             [("HTTPS_PROXY".into(), "for-all".into()), ("HTTPS_PROXY".into(), "for-containerd".into())]
         );
+    }
+
+    #[test]
+    fn the_cluster_is_added_to_whichever_no_proxy_counts() {
+        let no_proxy = |own: &[(&str, &str)]| {
+            let own = environment(own.iter().map(|(name, value)| (name.into(), value.into())));
+            with_no_proxy(own, ".svc,10.43.0.0/16").pop().unwrap().1
+        };
+        assert_eq!(no_proxy(&[]), ".svc,10.43.0.0/16");
+        assert_eq!(no_proxy(&[("no_proxy", "a"), ("NO_PROXY", "")]), "a,.svc,10.43.0.0/16");
+        assert_eq!(no_proxy(&[("CONTAINERD_NO_PROXY", "b"), ("NO_PROXY", "a")]), "b,.svc,10.43.0.0/16");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::{Config, Error};
 
 const SHIM: &str = "containerd-shim-runc-v2";
-pub(crate) const RUNC_V2: &str = "io.containerd.runc.v2";
+const RUNC_V2: &str = "io.containerd.runc.v2";
 /// Searched after PATH, which often lacks them.
 const SYSTEM_DIRS: [&str; 8] = [
     "/usr/local/sbin",

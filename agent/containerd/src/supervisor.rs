@@ -17,7 +17,7 @@ use crate::config_toml::Setup;
 use crate::files::blocking;
 use crate::images::{ImageFailures, Images};
 use crate::process::{self, Process};
-use crate::{Config, Error};
+use crate::{Config, Error, k3s_paths};
 use skiff_fswatch::DirWatch;
 
 /// The first and the longest delay before a restart.
@@ -48,6 +48,7 @@ impl Containerd {
         let (setup, lock) = blocking(move || {
             let setup = Setup::detect(config)?;
             let lock = process::lock(&setup.config)?;
+            k3s_paths::link_node_paths(&setup.config, &setup.programs.cni_bin_dir);
             Ok::<_, Error>((Arc::new(setup), lock))
         })
         .await?;
@@ -64,6 +65,7 @@ impl Containerd {
         let (mut supervisor, mut watchers) = (JoinSet::new(), JoinSet::new());
         supervisor.spawn(supervise(setup.clone(), cri.clone(), process, lock, reloads, stopped));
         watchers.spawn(watch_registries(setup.clone(), registries, reload));
+        watchers.spawn(setup.redirector.clone().run(cri.clone()));
         images.spawn(&mut watchers);
         Ok(Containerd { setup, cri, images, stop, supervisor, watchers })
     }
@@ -122,7 +124,7 @@ async fn supervise(
         tokio::select! {
             error = process.exited() => warn!(%error, "restarting containerd"),
             Some(()) = reloads.recv() => {
-                info!("restarting containerd, since registry credentials have changed; containers keep running");
+                info!("restarting containerd, since its configuration has changed; containers keep running");
                 process.stop().await;
             }
             _ = &mut stopped => return process.stop().await,

@@ -13,7 +13,11 @@ pub(super) fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Started {
         let pinned = || images::in_registry(images::HELM, context.registry());
         let image = config.addons.helm_job_image.clone().unwrap_or_else(pinned);
         let address = config.listen.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let options = skiff_helm::Options::new(image, (address, config.listen_port).into());
+        let mut options = skiff_helm::Options::new(image, (address, config.listen_port).into());
+        if !options.proxy.is_empty() {
+            options.proxy.retain(|(name, _)| name != "NO_PROXY");
+            options.proxy.push(("NO_PROXY".to_owned(), skiff_tls::proxy::no_proxy()));
+        }
         tasks.spawn(skiff_helm::run(api.clone(), &identity.node, options, stop.receiver()));
     }
     Ok(Vec::new())

@@ -13,7 +13,7 @@ mod traefik;
 
 use std::sync::Arc;
 
-use skiff_addons::{AddOns, Packaged};
+use skiff_addons::{AddOns, Packaged, runtime};
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::files;
 use skiff_control_plane::supervisor::Supervisor;
@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use super::config::Config;
 use super::identity::ServerIdentity;
+use crate::cli::value;
 
 /// What the components share.
 pub(super) struct Context<'a> {
@@ -53,13 +54,18 @@ pub(super) async fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Res
     packaged.extend(metrics::start(context, tasks)?);
     packaged.extend(helm::start(context, tasks)?);
     packaged.extend(traefik::start(context)?);
+    packaged.extend(runtime::manifests());
     servicelb::start(context, tasks)?;
     snapshots::start(context, tasks)?;
     members::start(context, tasks);
 
     let Context { config, api, stop, .. } = context;
     files::make_dir(&config.layout.manifests())?;
-    let manifests = AddOns::new(api.clone(), config.layout.manifests(), config.disabled.clone());
+    let mut disabled = config.disabled.clone();
+    if value::bool(&config.cluster.network.embedded_registry) != Ok(true) {
+        disabled.push(runtime::EMBEDDED_REGISTRY.to_owned());
+    }
+    let manifests = AddOns::new(api.clone(), config.layout.manifests(), disabled);
     let deploy = manifests.with_packaged(packaged).await.run(stop.receiver());
     let helm_crds = helm::crds_served(context);
     tasks.spawn(async {

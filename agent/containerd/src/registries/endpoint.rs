@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::{DOCKER_HUB, DOCKER_HUB_HOST};
+
 /// The path of the registry API.
 const API_ROOT: &str = "/v2";
 
@@ -15,18 +17,15 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Without a scheme it is https, but http on loopback.
+    /// Without a scheme it is https, but http on loopback. A user and a query are dropped, as containerd drops them.
     pub(super) fn parse(text: &str) -> Option<Endpoint> {
-        let text = text.trim();
+        let text = text.trim().split(['?', '#']).next()?;
         let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
         let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (host, path) = (host.to_lowercase(), path.trim_end_matches('/'));
-        let is_loopback = ["localhost", "127.0.0.1", "[::1]"]
-            .iter()
-            .filter_map(|name| host.strip_prefix(name))
-            .any(|port| port.is_empty() || (port.starts_with(':') && port != ":443"));
+        let (host, path) = (host.rsplit('@').next()?.to_lowercase(), path.trim_end_matches('/'));
+        let host = if host == DOCKER_HUB { DOCKER_HUB_HOST.to_owned() } else { host };
         let scheme = match scheme.to_lowercase().as_str() {
-            "" if is_loopback => "http",
+            "" if is_loopback(&host) && !host.ends_with(":443") => "http",
             "" | "https" => "https",
             "http" => "http",
             _ => return None,
@@ -71,15 +70,11 @@ pub(super) fn is_host(text: &str) -> bool {
     }
 }
 
-fn is_path(text: &str) -> bool {
+pub(super) fn is_path(text: &str) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-~%+:".contains(c))
 }
 
-/// The prefix, if a rewrite rule does nothing but put one before every name. Other rules need K3s's
-/// patch of containerd.
-pub(super) fn rewrite_prefix(pattern: &str, replacement: &str) -> Option<String> {
-    let matches_all = ["(.*)", "(.+)"].contains(&pattern.replace(['^', '$'], "").as_str());
-    let prefix =
-        replacement.strip_suffix("/$1").or_else(|| replacement.strip_suffix("/${1}"))?.trim_matches('/');
-    (matches_all && !prefix.is_empty() && is_path(prefix)).then(|| prefix.to_owned())
+pub(super) fn is_loopback(host: &str) -> bool {
+    let mut ports = ["localhost", "127.0.0.1", "[::1]"].iter().filter_map(|name| host.strip_prefix(name));
+    ports.any(|port| port.is_empty() || port.starts_with(':'))
 }

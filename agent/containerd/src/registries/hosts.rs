@@ -2,20 +2,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 
-use super::endpoint::Endpoint;
-use super::{DOCKER_HUB, DOCKER_HUB_HOST, Registries, Tls, WILDCARD};
+use sha2::{Digest, Sha256};
+
+use super::redirector::{Redirector, Route, Routes};
+use super::{DOCKER_HUB, DOCKER_HUB_HOST, Registries, RegistriesError, Tls, WILDCARD, rewrite, spegel};
 use crate::files::{self, quoted};
 use crate::{Config, Error};
 
 /// By this a file is known as ours; the user's own are never removed.
 const HEADER: &str = "# Written by skiff from registries.yaml.\n";
 const FILE: &str = "hosts.toml";
+/// Stands for the redirector's address while it has none.
+const NO_REDIRECTOR: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 0);
+
+/// The hosts.toml files of a registries.yaml, by directory. Does no I/O.
+pub fn render_registries(source: &str) -> Result<BTreeMap<String, String>, RegistriesError> {
+    Ok(render(&Registries::parse(source)?, &Config::new(Path::new("/")), NO_REDIRECTOR.into()).0)
+}
 
 /// Writes the files, and removes those of registries that are no longer named. Blocks.
-pub(crate) fn write_hosts(registries: &Registries, config: &Config) -> Result<(), Error> {
+pub(crate) fn write_hosts(
+    registries: &Registries,
+    config: &Config,
+    redirector: &Redirector,
+) -> Result<(), Error> {
     let dir = config.hosts_dir();
-    let wanted = render(registries, config.disable_default_registry_endpoint);
+    let (mut wanted, routes) = render(registries, config, NO_REDIRECTOR.into());
+    if !routes.is_empty() {
+        let address =
+            redirector.address().map_err(Error::io("open a loopback port for", &config.private_registry))?;
+        wanted = render(registries, config, address).0;
+    }
+    redirector.set_routes(routes);
     for (folder, text) in &wanted {
         files::replace(&dir.join(folder).join(FILE), text)?;
     }
@@ -31,40 +52,77 @@ pub(crate) fn write_hosts(registries: &Registries, config: &Config) -> Result<()
     Ok(())
 }
 
-/// The texts, by folder.
-pub(super) fn render(registries: &Registries, disable_default_endpoint: bool) -> BTreeMap<&str, String> {
+/// The texts by directory, and the routes by which they lead through the redirector.
+pub(super) fn render(
+    registries: &Registries,
+    config: &Config,
+    redirector: SocketAddr,
+) -> (BTreeMap<String, String>, Routes) {
     let names: BTreeSet<&str> =
         registries.mirrors.keys().chain(registries.tls.keys()).map(String::as_str).collect();
-    let file = |name| {
-        let folder = if name == WILDCARD { "_default" } else { name };
-        (folder, render_one(registries, name, disable_default_endpoint))
-    };
-    names.into_iter().map(file).collect()
+    let (mut files, mut routes) = (BTreeMap::new(), Routes::new());
+    for name in names {
+        let mirrors = mirrors_of(registries, name, config, |key, route| {
+            // The same after a reload, for the pulls that are under way.
+            let id = format!("{:.16x}", Sha256::digest(format!("{name} {key}")));
+            let url = format!("http://{redirector}/{id}");
+            routes.insert(id, route);
+            url
+        });
+        let own = tls_of(registries, if name == DOCKER_HUB { DOCKER_HUB_HOST } else { name });
+        let dir = if name == WILDCARD { "_default" } else { name };
+        files.insert(dir.to_owned(), render_one(&mirrors, &own, config.disable_default_registry_endpoint));
+    }
+    (files, routes)
 }
 
-fn render_one(registries: &Registries, name: &str, disable_default_endpoint: bool) -> String {
-    let tls_of = |host: &str| {
-        let alias = if host == DOCKER_HUB_HOST { DOCKER_HUB } else { host };
-        [host, alias, WILDCARD].iter().find_map(|key| registries.tls.get(*key)).map(tls).unwrap_or_default()
+/// The URL and the settings of each mirror of a registry. `redirect` gives the URL of a route.
+fn mirrors_of(
+    registries: &Registries,
+    name: &str,
+    config: &Config,
+    mut redirect: impl FnMut(&str, Route) -> String,
+) -> Vec<(String, String)> {
+    let settings = |overrides_path: bool, tls: &str| {
+        let path = if overrides_path { "override_path = true\n" } else { "" };
+        format!("capabilities = [\"pull\", \"resolve\"]\n{path}{tls}")
     };
-    let settings = |endpoint: &Endpoint| {
-        let path = if endpoint.overrides_path() { "override_path = true\n" } else { "" };
-        format!("capabilities = [\"pull\", \"resolve\"]\n{path}{}", tls_of(&endpoint.host))
+    let mut mirrors = Vec::new();
+    let Some(mirror) = registries.mirrors.get(name).or_else(|| registries.mirrors.get(WILDCARD)) else {
+        return mirrors;
     };
-    let mirrors = registries.mirrors.get(name).or_else(|| registries.mirrors.get(WILDCARD));
-    let mut mirrors = mirrors.map_or(&[][..], Vec::as_slice);
+    if config.embedded_registry && spegel::is_shared(name) {
+        mirrors.push((redirect("", Route::EmbeddedRegistry), settings(true, "")));
+    }
+    let prefix = rewrite::as_prefix(&mirror.rules);
+    for endpoint in &mirror.endpoints {
+        let (tls, endpoint) = (tls_of(registries, &endpoint.host), endpoint.clone().with_prefix(prefix));
+        let url = endpoint.to_string();
+        mirrors.push(match mirror.rules.is_empty() || prefix.is_some() {
+            true => (url, settings(endpoint.overrides_path(), &tls)),
+            false => (redirect(&url, Route::Rewrite(endpoint, mirror.rules.clone())), settings(true, &tls)),
+        });
+    }
+    mirrors
+}
 
+fn tls_of(registries: &Registries, host: &str) -> String {
+    let alias = if host == DOCKER_HUB_HOST { DOCKER_HUB } else { host };
+    [host, alias, WILDCARD].iter().find_map(|key| registries.tls.get(*key)).map(tls).unwrap_or_default()
+}
+
+fn render_one(mut mirrors: &[(String, String)], own_tls: &str, disable_default_endpoint: bool) -> String {
     // The top of the file describes the last resort: without `server`, the registry itself.
     let mut text = HEADER.to_owned();
     match mirrors.split_last() {
-        Some((last, others)) if disable_default_endpoint => {
-            text += &format!("server = {}\n{}", quoted(&last.to_string()), settings(last));
+        Some(((url, settings), others)) if disable_default_endpoint => {
+            text += &format!("server = {}\n{settings}", quoted(url));
             mirrors = others;
         }
-        _ => text += &tls_of(if name == DOCKER_HUB { DOCKER_HUB_HOST } else { name }),
+        _ => text += own_tls,
     }
-    for mirror in mirrors {
-        text += &format!("\n[host.{}]\n{}", quoted(&mirror.to_string()), settings(mirror));
+    for (url, settings) in mirrors {
+        text += &format!("\n[host.{}]\n{settings}", quoted(url));
     }
     if mirrors.is_empty() {
         // containerd 1.x rejects a file without this table.

@@ -1,24 +1,36 @@
 //! registries.yaml: mirrors, credentials and TLS settings of registries. K3s: `wharfie/pkg/registries`.
 //!
-//! It is read by hand and not by serde, whose errors quote values, and values are passwords here.
+//! It is read by hand and not by serde, whose errors quote values, and values are passwords here. An invalid
+//! entry is dropped with a warning; only a file that is no YAML map is an error.
 
 mod endpoint;
 mod hosts;
+mod redirector;
+mod rewrite;
+mod spegel;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
+use skiff_apimachinery::document::Node;
 use skiff_apimachinery::yaml::{self, YamlError};
 
 use endpoint::Endpoint;
+pub use hosts::render_registries;
 pub(crate) use hosts::write_hosts;
+pub(crate) use redirector::Redirector;
+use rewrite::{MAX_RULES, Rule};
+pub(crate) use spegel::write_manifest;
 
 /// The name that stands for every registry.
 const WILDCARD: &str = "*";
 const DOCKER_HUB: &str = "docker.io";
 const DOCKER_HUB_HOST: &str = "registry-1.docker.io";
+/// Of one mirror.
+const MAX_ENDPOINTS: usize = 64;
 
 /// What is wrong with registries.yaml. It never holds a value of the file.
 #[derive(Debug, thiserror::Error)]
@@ -50,10 +62,18 @@ struct Tls {
     insecure_skip_verify: bool,
 }
 
+#[derive(PartialEq)]
+struct Mirror {
+    endpoints: Vec<Endpoint>,
+    rules: Arc<[Rule]>,
+}
+
 /// The content of registries.yaml. Not `Debug`: it holds secrets.
 #[derive(Default, PartialEq)]
 pub(crate) struct Registries {
-    mirrors: BTreeMap<String, Vec<Endpoint>>,
+    mirrors: BTreeMap<String, Mirror>,
+    /// How many rewrite rules were read.
+    rules: usize,
     auth: BTreeMap<String, Auth>,
     tls: BTreeMap<String, Tls>,
     /// What is ignored, by name.
@@ -65,8 +85,6 @@ struct Field<'a> {
     path: String,
     key: &'a str,
     value: &'a Value,
-    /// The whole file.
-    source: &'a str,
 }
 
 impl<'a> Field<'a> {
@@ -84,8 +102,10 @@ impl<'a> Field<'a> {
         let field = |(key, value): (&'a String, &'a Value)| {
             // `password:secret`, without the space, is a key between braces.
             let shown = if value.is_null() { key.split(':').next().unwrap_or_default() } else { key };
+            // A URL may hold one too.
+            let shown = shown.rsplit('@').next().unwrap_or_default();
             let path = if self.path.is_empty() { shown.to_owned() } else { format!("{}.{shown}", self.path) };
-            Field { path, key, value, source: self.source }
+            Field { path, key, value }
         };
         match self.value {
             Value::Null => Ok(Vec::new()),
@@ -106,23 +126,14 @@ impl<'a> Field<'a> {
         match self.value {
             Value::Null => Ok(None),
             Value::String(text) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
-            // YAML reads 0123 as 83 and `no` as false: only what was typed as it is read can be trusted.
-            Value::Number(_) | Value::Bool(_) if self.is_verbatim() => Ok(Some(self.value.to_string())),
             _ => Err(self.invalid("text; put it in quotes")),
         }
     }
 
-    fn is_verbatim(&self) -> bool {
-        let (key, value) = (format!("{}:", self.key), self.value.to_string());
-        let typed = self.source.split(&key).skip(1).filter_map(|rest| rest.split_whitespace().next());
-        typed.map(|word| word.trim_end_matches([',', '}'])).any(|word| word == value)
-    }
-
     fn flag(&self) -> Result<bool> {
-        match self.value {
-            Value::Null => Ok(false),
-            Value::Bool(flag) => Ok(*flag),
-            Value::String(text) => text.to_lowercase().parse().map_err(|_| self.invalid("true or false")),
+        match self.text()?.unwrap_or_default().to_lowercase().as_str() {
+            "true" | "yes" | "y" | "on" => Ok(true),
+            "false" | "no" | "n" | "off" | "" => Ok(false),
             _ => Err(self.invalid("true or false")),
         }
     }
@@ -131,37 +142,69 @@ impl<'a> Field<'a> {
     fn registry(&self) -> Result<String> {
         let name = self.key.trim().to_lowercase();
         let name = name.trim_start_matches("https://").trim_start_matches("http://").trim_end_matches('/');
+        // containerd's own name for it.
+        let name = if name == "_default" { WILDCARD } else { name };
         if name == WILDCARD || endpoint::is_host(name) {
             return Ok(name.to_owned());
         }
-        // A mistyped URL may hold a password.
-        let section = self.path.split('.').next().unwrap_or_default();
-        let field = format!("{section}.{}", self.key.rsplit('@').next().unwrap_or_default());
-        Err(RegistriesError::Invalid { field, expected: "named by a host with an optional port, or \"*\"" })
+        Err(self.invalid("named by a host with an optional port, or \"*\""))
+    }
+}
+
+/// The documents, with scalars as they were typed: YAML would read the password 0123 as 83. A section that is
+/// repeated becomes a document of its own, since scripts append them and K3s adds them up.
+fn documents(source: &str) -> Result<Vec<yaml::Read>> {
+    let verbatim = |text: String| match text.as_str() {
+        "" | "~" | "null" | "Null" | "NULL" => Node::Null,
+        _ => Node::String(text),
+    };
+    let count = yaml::parse_all(source)?.len();
+    let (mut parts, mut part, mut seen) = (Vec::new(), String::new(), Vec::new());
+    for line in source.split_inclusive('\n').map(|line| line.trim_start_matches('\u{feff}')) {
+        let section = ["mirrors:", "configs:"].into_iter().find(|section| line.starts_with(section));
+        if line.starts_with("---") || section.is_some_and(|section| seen.contains(&section)) {
+            parts.push(std::mem::take(&mut part));
+            seen.clear();
+        }
+        seen.extend(section);
+        part += line;
+    }
+    parts.push(part);
+    match parts.iter().map(|part| yaml::parse_with(part, verbatim)).collect() {
+        Ok(documents) => Ok(documents),
+        // A directive, or an alias of an anchor in another part.
+        Err(_) if count == 1 => Ok(vec![yaml::parse_with(source, verbatim)?]),
+        Err(error) => Err(RegistriesError::Yaml(error)),
     }
 }
 
 impl Registries {
     pub(crate) fn parse(source: &str) -> Result<Registries> {
         let mut registries = Registries::default();
-        for (document, duplicates) in yaml::parse_all(source)? {
+        for (document, duplicates) in documents(source)? {
             if duplicates.is_some() {
                 registries.warnings.push("a key is there twice; the last one counts".to_owned());
             }
-            let root = Field { path: String::new(), key: "", value: &document.into_value(), source };
-            for section in root.entries()? {
+            let root = Field { path: String::new(), key: "", value: &document.into_value() };
+            registries.read_each(root.entries()?, |registries, section| {
                 match section.name().as_str() {
-                    "mirrors" => {
-                        section.entries()?.iter().try_for_each(|entry| registries.read_mirror(entry))?
-                    }
-                    "configs" => {
-                        section.entries()?.iter().try_for_each(|entry| registries.read_config(entry))?
-                    }
-                    _ => registries.unknown(&section),
+                    "mirrors" => registries.read_each(section.entries()?, Registries::read_mirror),
+                    "configs" => registries.read_each(section.entries()?, Registries::read_config),
+                    _ => registries.unknown(section),
                 }
-            }
+                Ok(())
+            });
         }
         Ok(registries)
+    }
+
+    /// Warns of the fields that are invalid, and goes on.
+    fn read_each(&mut self, fields: Vec<Field>, mut read: impl FnMut(&mut Registries, &Field) -> Result<()>) {
+        for field in fields {
+            if let Err(error) = read(self, &field) {
+                self.warnings.push(format!("{error}; {} is ignored", field.path));
+            }
+        }
     }
 
     fn unknown(&mut self, field: &Field) {
@@ -170,63 +213,72 @@ impl Registries {
 
     fn read_mirror(&mut self, mirror: &Field) -> Result<()> {
         let registry = mirror.registry()?;
-        let (mut endpoints, mut prefix) = (Vec::new(), None);
-        for field in mirror.entries()? {
+        let (mut endpoints, mut rules) = (Vec::new(), Vec::new());
+        self.read_each(mirror.entries()?, |this, field| {
             match field.name().as_str() {
                 "endpoint" | "endpoints" => {
-                    for item in field.items() {
-                        let Some(text) = item.text()? else { continue };
-                        let expected = "an http or https URL without user, password or query";
-                        endpoints.push(Endpoint::parse(&text).ok_or_else(|| item.invalid(expected))?);
-                    }
+                    this.read_each(field.items(), |this, item| this.read_endpoint(item, &mut endpoints))
                 }
-                "rewrite" => {
-                    let rules = field.entries()?;
-                    prefix = match &rules[..] {
-                        [] => continue,
-                        [rule] => endpoint::rewrite_prefix(rule.key, &rule.text()?.unwrap_or_default()),
-                        _ => None,
-                    };
-                    if prefix.is_none() {
-                        let only = r#"only a prefix for every name works, such as "^(.*)$": "project/$1""#;
-                        self.warnings.push(format!("{} is ignored: {only}", field.path));
-                    }
-                }
-                _ => self.unknown(&field),
+                "rewrite" => this.read_each(field.entries()?, |this, rule| this.read_rule(rule, &mut rules)),
+                _ => this.unknown(field),
             }
+            Ok(())
+        });
+        if endpoints.is_empty() && !rules.is_empty() {
+            self.warnings.push(format!("{}.rewrite is ignored: it applies only to endpoints", mirror.path));
         }
-        let mut distinct: Vec<Endpoint> = Vec::new();
-        for endpoint in endpoints {
-            let endpoint = endpoint.with_prefix(prefix.as_deref());
-            if !distinct.contains(&endpoint) {
-                distinct.push(endpoint);
-            }
+        self.mirrors.insert(registry, Mirror { endpoints, rules: rules.into() });
+        Ok(())
+    }
+
+    fn read_endpoint(&mut self, item: &Field, endpoints: &mut Vec<Endpoint>) -> Result<()> {
+        let Some(text) = item.text()? else { return Ok(()) };
+        let endpoint = Endpoint::parse(&text).ok_or_else(|| item.invalid("an http or https URL"))?;
+        if text.contains('@') {
+            self.warnings
+                .push(format!("{} has credentials, which are ignored: put them into configs", item.path));
         }
-        self.mirrors.insert(registry, distinct);
+        if endpoints.len() == MAX_ENDPOINTS {
+            self.warnings.push(format!("{} is ignored: the limit is {MAX_ENDPOINTS} endpoints", item.path));
+        } else if !endpoints.contains(&endpoint) {
+            endpoints.push(endpoint);
+        }
+        Ok(())
+    }
+
+    fn read_rule(&mut self, field: &Field, rules: &mut Vec<Rule>) -> Result<()> {
+        self.rules += 1;
+        if self.rules > MAX_RULES {
+            self.warnings.push(format!("{} is ignored: the limit is {MAX_RULES} rewrite rules", field.path));
+            return Ok(());
+        }
+        let rule = Rule::new(field.key, field.text()?.unwrap_or_default());
+        rules.push(rule.ok_or_else(|| field.invalid("a regular expression"))?);
         Ok(())
     }
 
     fn read_config(&mut self, config: &Field) -> Result<()> {
         let registry = config.registry()?;
-        for field in config.entries()? {
+        self.read_each(config.entries()?, |this, field| {
             match field.name().as_str() {
                 "auth" if registry == WILDCARD => {
-                    self.warnings
+                    this.warnings
                         .push(format!("{} is ignored: credentials need the name of a host", field.path));
                 }
                 "auth" => {
-                    let auth = self.read_auth(&field)?;
+                    let auth = this.read_auth(field)?;
                     // containerd looks credentials up by the host that it connects to.
                     let host = if registry == DOCKER_HUB { DOCKER_HUB_HOST } else { &registry };
-                    self.auth.insert(host.to_owned(), auth);
+                    this.auth.insert(host.to_owned(), auth);
                 }
                 "tls" => {
-                    let tls = self.read_tls(&field)?;
-                    self.tls.insert(registry.clone(), tls);
+                    let tls = this.read_tls(field)?;
+                    this.tls.insert(registry.clone(), tls);
                 }
-                _ => self.unknown(&field),
+                _ => this.unknown(field),
             }
-        }
+            Ok(())
+        });
         Ok(())
     }
 

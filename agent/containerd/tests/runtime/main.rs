@@ -197,15 +197,19 @@ async fn pulls_go_to_the_mirror_with_its_credentials() {
 mirrors:
   "*": {endpoint: ["127.0.0.1:5000"], rewrite: {"(.*)": "cache/$1"}}
   named.test: {endpoint: ["http://127.0.0.1:5000/first", "http://127.0.0.1:5000"]}
+  rules.test: {endpoint: ["http://127.0.0.1:5000"], rewrite: {"^x/(.*)": "y/z/$1"}}
 configs:
+  "https://not.a.host/v1/": {auth: {username: other}}
   "127.0.0.1:5000": {auth: {username: me, password: s3cret}}
 "#;
     fs::write(&config.private_registry, registries).unwrap();
-    let hosts = config.agent_dir.join("etc/containerd/certs.d/named.test/hosts.toml");
+    let hosts = config.agent_dir.join("etc/containerd/certs.d/rules.test/hosts.toml");
     wait_until("the mirrors are written", async || hosts.exists()).await;
     for (image, path) in [
         ("any.test/a:1", "/v2/cache/a/manifests/1"),
         ("named.test/b:1", "/first/b/manifests/1"),
+        ("rules.test/x/d:1", "/v2/y/z/d/manifests/1"),
+        ("rules.test/e:1", "/v2/e/manifests/1"),
         ("named.test/c:1", "/v2/c/manifests/1"),
     ] {
         wait_until(path, async || {
@@ -228,20 +232,31 @@ async fn drop_ins_are_merged_and_a_broken_one_is_the_reason_given() {
     let drop_ins = config.agent_dir.join("etc/containerd/config.toml.d");
     fs::create_dir_all(&drop_ins).unwrap();
     fs::write(drop_ins.join("own.toml"), "not TOML").unwrap();
-    if is_containerd_1() {
-        // It would replace our whole CRI section, so it is not given them.
-        return start(&config).await.stop().await;
-    }
     let error = Containerd::start(config.clone()).await.unwrap_err().to_string();
-    assert!(error.starts_with("containerd exited") && error.contains("toml"), "{error}");
+    assert!(error.contains("own.toml: invalid TOML in line 1"), "{error}");
     let own = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.own]\n\
                runtime_type = \"io.containerd.runc.v2\"\n";
     fs::write(drop_ins.join("own.toml"), own).unwrap();
     let containerd = start(&config).await;
     let cri = containerd.cri();
-    let handlers = cri.status().await.unwrap().runtime_handlers;
-    assert!(
-        ["own", "runc"].iter().all(|name| handlers.iter().any(|handler| handler.name == *name)),
-        "{handlers:?}"
-    );
+    // It does not report its handlers, and has no version 3.
+    if is_containerd_1() {
+        return;
+    }
+    let has_handlers = async |names: &[&str]| {
+        let handlers = cri.status().await.map(|status| status.runtime_handlers).unwrap_or_default();
+        names.iter().all(|name| handlers.iter().any(|handler| handler.name == *name))
+    };
+    assert!(has_handlers(&["own", "runc"]).await);
+
+    // As the installer of a runtime does it under K3s.
+    let template = "{{ template \"base\" . }}\n[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.new]\n\
+                    runtime_type = 'io.containerd.runc.v2'\n";
+    fs::write("/var/lib/rancher/k3s/agent/etc/containerd/config-v3.toml.tmpl", template).unwrap();
+    sh(&format!("kill {}", pid()));
+    wait_until("the template applies", async || has_handlers(&["new", "own", "runc"]).await).await;
+    let _network = set_up_network(&containerd, &["10.42.0.0/24"]).await;
+    cri.remove_sandbox(&run_sandbox(&cri, "first").await.0).await.unwrap();
+    sh("ctr --address /run/k3s/containerd/containerd.sock version; cd /var/lib/rancher/k3s
+        ls data/cni/bridge data/current/bin/bridge agent/etc/cni/net.d/*.conflist");
 }
