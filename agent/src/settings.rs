@@ -65,6 +65,8 @@ pub struct NetworkSettings {
     pub disable_kube_proxy: String,
     /// `true` where NetworkPolicies are not enforced.
     pub disable_network_policy: String,
+    /// `true` where nodes share images.
+    pub embedded_registry: String,
     /// `true` where Nodes are left to an external cloud provider, if any. Empty in a copy that an older node saved.
     pub disable_cloud_controller: String,
 }

@@ -103,7 +103,7 @@ const OWN: &[Flag] = &[
     snapshots::S3_FOLDER, snapshots::S3_PROXY, snapshots::S3_INSECURE, snapshots::S3_TIMEOUT, snapshots::S3_RETENTION,
     snapshots::S3_CONFIG_SECRET,
 
-    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted, as are those of a file or directory of any listed name in server/manifests. coredns is the cluster DNS of either provider; runtimes is not shipped. Must match on all servers."),
+    on(Components, "disable", List, "", "Packaged components to disable (coredns, servicelb, traefik, local-storage, metrics-server, runtimes). Their objects are deleted, as are those of a file or directory of any listed name in server/manifests. coredns is the cluster DNS of either provider; runtimes is the RuntimeClasses. Must match on all servers."),
     on(Components, "disable-cloud-controller", Bool, "false", "Leave the Nodes' providerID and instance type to an external cloud provider. The service load balancer keeps running. Must match on all servers."),
     on(Components, "disable-kube-proxy", Bool, "false", "Disable the service proxy; nodes remove its rules at their next start. Must match on all servers."),
     on(Components, "disable-network-policy", Bool, "false", "Do not enforce NetworkPolicies; nodes remove their rules at their next start. Must match on all servers."),
@@ -111,7 +111,7 @@ const OWN: &[Flag] = &[
     on(Components, "helm-job-image", Text, "", "Image with helm for the Jobs of HelmCharts that name none. Default: the pinned one."),
     on(Components, "helm-controller-arg", Strings, "", "Extra Helm controller flag, as flag=value. Repeatable. default-job-image is the same as --helm-job-image; any other is logged as a warning."),
     on(Components, "default-local-storage-path", Text, "", "Directory of local-path volumes on every node. Default: <data-dir>/storage."),
-    on(Components, "embedded-registry", Bool, "false", "Share images between nodes (not implemented yet). Must match on all servers."),
+    on(Components, "embedded-registry", Bool, "false", "Share images between nodes with Spegel, for the registries that registries.yaml lists as mirrors. Must match on all servers."),
     on(Components, "disable-etcd", Bool, "false", "Do not run the embedded datastore; use that of the cluster joined with --server."),
     on(Components, "disable-apiserver", Bool, "false", "Do not run the API server; nodes are directed to other servers."),
     on(Components, "disable-controller-manager", Bool, "false", "Do not run the controller manager on this server."),

@@ -252,5 +252,7 @@ async fn start_api(
             () = running.run() => {}
         }
     });
+    let copy = config.kubeconfig.as_ref().map(|(path, _)| path.as_path());
+    skiff_containerd::link_k3s_server_paths(config.layout.server(), copy);
     kubeconfig::write_with(&config.kubeconfig_options(), config.kubeconfig_copy, pki)
 }

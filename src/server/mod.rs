@@ -30,6 +30,7 @@ use crate::cli::server::SERVER;
 use crate::cli::{Request, Settings, help};
 use skiff_control_plane::k3s_datastore;
 use skiff_telemetry::logging;
+use skiff_tls::proxy;
 
 use crate::{USAGE, etcd, process};
 
@@ -58,6 +59,12 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     });
     match started {
         Ok(config) => {
+            let skiff_agent::NodeSettings { cluster, network } = &config.cluster;
+            proxy::exempt_cluster(proxy::cluster_entries(
+                &cluster.cluster_domain,
+                &cluster.cluster_cidr,
+                &network.service_cidr,
+            ));
             for warning in &config.warnings {
                 tracing::warn!("{warning}");
             }

@@ -21,6 +21,7 @@ mod pod_limits;
 mod probes;
 mod resources;
 mod runtime;
+mod runtime_settings;
 mod security;
 mod settings;
 mod shared;

@@ -26,6 +26,7 @@ mod config;
 mod context;
 mod error;
 mod eviction;
+mod files;
 mod host;
 mod images;
 mod job;

@@ -59,6 +59,24 @@ pub(super) struct Config {
     pub(super) protect_kernel_defaults: bool,
 }
 
+impl Config {
+    /// Gives containerd what it needs to know of the cluster and of the kubelet.
+    pub(super) fn complete_containerd(&mut self, NodeSettings { cluster, network }: &NodeSettings) {
+        let Config { containerd, kubelet, .. } = self;
+        containerd.no_proxy = skiff_tls::proxy::cluster_entries(
+            &cluster.cluster_domain,
+            &cluster.cluster_cidr,
+            &network.service_cidr,
+        );
+        containerd.embedded_registry = value::bool(&network.embedded_registry) == Ok(true);
+        containerd.node_name.clone_from(&kubelet.node_name);
+        containerd.static_pod_dir.clone_from(&kubelet.static_pod_path);
+        if containerd.embedded_registry && self.runtime_socket.is_some() {
+            tracing::warn!("--embedded-registry has no effect on a node with --container-runtime-endpoint");
+        }
+    }
+}
+
 /// Pod network settings, other than the Node's podCIDRs.
 pub(super) struct Network {
     pub(super) cluster_cidrs: Vec<IpNet>,

@@ -166,6 +166,7 @@ impl Joined {
         self.runtime.stop().await;
         let (mut config, listener) = preflight::prepare(&self.options, &self.node, &cluster.cluster).await?;
         self.options.apply_components(&mut config.kubelet, cluster);
+        config.complete_containerd(cluster);
         process::raise_open_files();
         let static_pods = self.options.static_pod_dir();
         blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;

@@ -56,9 +56,9 @@ pub(super) fn warn_of_components(settings: &Settings, warnings: &mut Vec<String>
         };
         warnings.push(format!("--disable {name} has no effect, except on a manifest of that name; {hint}"));
     }
-    if settings.bool("embedded-registry") {
+    if settings.bool("embedded-registry") && settings.bool("disable-network-policy") {
         warnings.push(
-            "--embedded-registry has no effect: nodes do not share images; each pulls or imports its own"
+            "--embedded-registry lets every pod read and offer images, unless your CNI enforces NetworkPolicies"
                 .to_owned(),
         );
     }
@@ -88,6 +88,7 @@ pub(super) fn cluster_settings(settings: &Settings) -> NodeSettings {
     network.cluster_dns_provider = text("cluster-dns-provider");
     network.flannel_external_ip = text("flannel-external-ip");
     network.egress_selector_mode = text("egress-selector-mode");
+    network.embedded_registry = text("embedded-registry");
     network.disable = text("disable");
     network.disable_cloud_controller = text("disable-cloud-controller");
     network.disable_kube_proxy = text("disable-kube-proxy");

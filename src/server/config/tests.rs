@@ -215,15 +215,7 @@ fn files_that_k3s_starts_with_are_accepted_and_what_has_no_effect_is_named() {
     let template = "bind-address: \"\"\nwrite-kubeconfig-mode: \"\"\nnode-ip: \"\"\ntls-san: []\nserver: \"\"\n\
         datastore-cafile: /ca.pem\nhelm-controller-arg: [default-job-image=helm:1, threads=2]\n";
     for (text, named) in [
-        (
-            cilium,
-            &[
-                "--disable flannel has",
-                "did you mean coredns?",
-                "key disable-servicelb",
-                "--embedded-registry has",
-            ][..],
-        ),
+        (cilium, &["--disable flannel has", "did you mean coredns?", "key disable-servicelb"][..]),
         (
             database,
             &["--server has", "--cluster-init has", "--etcd-expose-metrics has", "--supervisor-port has"],

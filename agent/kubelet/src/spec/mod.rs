@@ -6,6 +6,7 @@ pub(crate) mod env;
 mod env_file;
 pub(crate) mod expand;
 mod hosts;
+mod metadata;
 mod mounts;
 pub(crate) mod resources;
 pub(crate) mod sandbox;

@@ -9,7 +9,7 @@ use skiff_kube::core::{ContainerPort, Pod};
 use skiff_kube::pod::spec;
 use skiff_kube::{Api, Object};
 
-use super::{SpecError, dns, hosts, is_host_network, resources, security};
+use super::{SpecError, dns, hosts, is_host_network, metadata, resources, security};
 use crate::admission::{host_ports, sysctl};
 use crate::context::Context;
 use crate::job::blocking;
@@ -81,8 +81,8 @@ pub(crate) async fn config(
         log_directory: logs::pod_dir(config, pod).to_string_lossy().into_owned(),
         dns_config: Some(dns),
         port_mappings: host_ports(pod).map(port_mapping).collect(),
-        labels: pod.metadata.labels.clone().into_iter().flatten().chain(identity(pod)).collect(),
-        annotations: pod.metadata.annotations.clone().unwrap_or_default(),
+        labels: metadata::labels(context, pod).into_iter().chain(identity(pod)).collect(),
+        annotations: metadata::annotations(context, pod, handler),
         linux: Some(pb::LinuxPodSandboxConfig {
             cgroup_parent: context.cgroups.pod_parent(resources::class(pod), pod.uid()),
             security_context: Some(security::of_sandbox(pod, user)),
