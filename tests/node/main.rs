@@ -11,6 +11,7 @@ mod edge;
 mod environment;
 mod eviction;
 mod images;
+mod k3s_defaults;
 mod kubelet_api;
 mod lifecycle;
 mod logind;

@@ -24,6 +24,7 @@ mod races;
 mod readiness;
 mod refusals;
 mod replacing;
+mod replicas;
 mod reset;
 mod roles;
 mod rotation;
