@@ -3,22 +3,20 @@
 #
 #     scripts/fuzz.sh [TARGET] [SECONDS]
 #
-# TARGET is yaml, json, protobuf, patch, selector, cel or all (the default); each runs for SECONDS (600).
+# TARGET is one of those below, several with commas, or all (the default); each gets SECONDS (300) of CPU time.
 # Corpora and failing inputs stay in the build folder. Needs a C++ compiler.
 
 # shellcheck source=scripts/common.sh
 . "$(dirname "$0")/common.sh"
 
-ALL=(yaml json protobuf patch selector cel)
-target="${1:-all}"
-seconds="${2:-600}"
-case " ${ALL[*]} all " in
-*" $target "*) ;;
-*) die "unknown target \"$target\": expected one of ${ALL[*]} or all" ;;
-esac
+ALL=(yaml json protobuf patch selector cel spdy tunnel logs bbolt wal registries)
+IFS=, read -ra targets <<<"${1:-all}"
+seconds="${2:-300}"
+[ "${targets[*]}" != all ] || targets=("${ALL[@]}")
+for target in "${targets[@]}"; do
+    [[ " ${ALL[*]} " == *" $target "* ]] || die "unknown target \"$target\": expected one of ${ALL[*]} or all"
+done
 [[ "$seconds" =~ ^[1-9][0-9]*$ ]] || die "SECONDS must be a positive number, not \"$seconds\""
-targets=("$target")
-[ "$target" != all ] || targets=("${ALL[@]}")
 
 work="$BUILD/fuzz"
 host="$(rustc -vV | sed -n 's/^host: //p')"
@@ -29,10 +27,21 @@ RUSTFLAGS="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 -Cllvm-args=-sanitizer-coverage-trace-compares" \
     cargo build --manifest-path "$ROOT/tests/fuzz/libfuzzer/Cargo.toml" --target "$host" --target-dir "$work/target"
 
+# The CPU time of this shell's children that have ended.
+cpu_seconds() { sed 's/.*) //' /proc/$$/stat | awk -v hz="$(getconf CLK_TCK)" '{ print int(($14 + $15) / hz) }'; }
+
+# Some targets write each input to a file.
+[ ! -w /dev/shm ] || export TMPDIR=/dev/shm
 for target in "${targets[@]}"; do
-    say "fuzzing $target for $seconds s; failing inputs are saved in $work/failures"
+    say "fuzzing $target for $seconds CPU-seconds; failing inputs are saved in $work/failures"
     mkdir -p "$work/corpus/$target" "$work/failures"
-    SKIFF_FUZZ_TARGET="$target" SKIFF_FUZZ_CORPUS="$work/corpus/$target" \
-        "$work/target/$host/debug/skiff-libfuzzer" "$work/corpus/$target" -max_total_time="$seconds" \
-        -max_len=8192 -rss_limit_mb=1024 -timeout=60 -print_final_stats=1 -artifact_prefix="$work/failures/$target-"
+    max_len=8192
+    [ "$target" != bbolt ] || max_len=40960
+    # libFuzzer counts elapsed time, of which a busy machine gives it only a part.
+    end=$(($(cpu_seconds) + seconds))
+    while left=$((end - $(cpu_seconds))) && [ $left -gt 0 ]; do
+        SKIFF_FUZZ_TARGET="$target" SKIFF_FUZZ_CORPUS="$work/corpus/$target" \
+            "$work/target/$host/debug/skiff-libfuzzer" "$work/corpus/$target" -max_total_time=$left -max_len=$max_len \
+            -rss_limit_mb=1024 -timeout=60 -print_final_stats=1 -artifact_prefix="$work/failures/$target-"
+    done
 done

@@ -5,7 +5,9 @@ use proptest::sample::Index;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 use serde_json::{Value, json};
 use skiff_apimachinery::limits::{DEPTH, SELECTOR_BYTES, SELECTOR_REQUIREMENTS, VALUES};
-use skiff_fuzz::{CEL, JSON, PATCH, PROTOBUF, SELECTOR, Target, YAML};
+use skiff_fuzz::{
+    BBOLT, CEL, JSON, LOGS, PATCH, PROTOBUF, REGISTRIES, SELECTOR, SPDY, TUNNEL, Target, WAL, YAML,
+};
 
 /// Overwrites a piece of an input with nothing, with a byte, or with a piece of another input.
 #[derive(Clone, Debug)]
@@ -74,6 +76,45 @@ fn mutated_selectors() {
 #[test]
 fn mutated_expressions() {
     mutate(CEL, 10_000);
+}
+
+#[test]
+fn mutated_spdy_frames() {
+    mutate(SPDY, 500);
+}
+
+#[test]
+fn mutated_tunnel_frames() {
+    mutate(TUNNEL, 500);
+}
+
+#[test]
+fn mutated_container_logs() {
+    mutate(LOGS, 1000);
+}
+
+#[test]
+fn mutated_bbolt_files() {
+    mutate(BBOLT, 500);
+}
+
+#[test]
+fn mutated_wal_segments() {
+    mutate(WAL, 500);
+}
+
+#[test]
+fn mutated_registries() {
+    mutate(REGISTRIES, 1000);
+}
+
+#[test]
+fn the_seeds_of_frames_and_files_are_valid() {
+    for target in [SPDY, TUNNEL, LOGS, BBOLT, WAL, REGISTRIES] {
+        for (index, seed) in target.seeds().iter().enumerate() {
+            assert!(target.check(seed), "seed {index} of {}", target.name);
+        }
+    }
 }
 
 fn nested(levels: usize, inner: &str) -> String {
