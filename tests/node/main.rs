@@ -13,6 +13,7 @@ mod eviction;
 mod images;
 mod k3s_defaults;
 mod kubelet_api;
+mod large_objects;
 mod lifecycle;
 mod logind;
 mod logs;
