@@ -851,7 +851,8 @@ done <$STATE/firewalld-sources
 [ ! -d $STATE/cni/networks ] || { rm -f /run/flannel/subnet.env && rmdir /run/flannel 2>/dev/null; }
 remove_nft_tables
 for family in ip ip6; do remove_nft_rules $family; done
-rm -rf $STATE
+[ "$(readlink /run/k3s/containerd)" != ../skiff/containerd ] || { rm /run/k3s/containerd && rmdir /run/k3s 2>/dev/null; }
+rm -rf $STATE /run/systemd/logind.conf.d/zz-skiff-kubelet.conf
 SCRIPT
 }
 
@@ -989,6 +990,16 @@ elif [ -d "$KUBELET" ]; then
 fi
 for link in $LINKS; do
     [ "$(readlink "${BINARY%/*}/$link")" != skiff ] || rm -f "${BINARY%/*}/$link"
+done
+# The links that skiff has made at K3s's paths, and the directories that held only those.
+for name in k3s.yaml server/manifests server/node-token agent/containerd agent/images agent/etc/containerd agent/etc/cni \
+    data/cni data/current/bin; do
+    if [ $name = k3s.yaml ]; then base=/etc; else base=/var/lib; fi
+    case "$(readlink $base/rancher/k3s/$name)" in
+        /var/lib/skiff/* | /etc/skiff/* | /run/skiff/*)
+            (cd $base && rm rancher/k3s/$name && rmdir -p "$(dirname rancher/k3s/$name)" 2>/dev/null) || true
+            ;;
+    esac
 done
 $KEEP_BINARY || rm -rf "$BINARY" "$RUNTIME" "${RUNTIME%/bin}"/lib/[0-9a-f]* "$LIBRARIES_LINK"
 rmdir "${RUNTIME%/bin}/lib" "${RUNTIME%/bin}" 2>/dev/null

@@ -38,6 +38,16 @@ if [ ! -r /proc/self/mounts ]; then
     exit 0
 fi
 remove /var/lib/skiff /etc/skiff
+# The links that skiff has made at K3s's paths, and the directories that held only those.
+for name in k3s.yaml server/manifests server/node-token agent/containerd agent/images agent/etc/containerd agent/etc/cni \
+    data/cni data/current/bin; do
+    if [ $name = k3s.yaml ]; then base=/etc; else base=/var/lib; fi
+    case "$(readlink $base/rancher/k3s/$name)" in
+        /var/lib/skiff/* | /etc/skiff/* | /run/skiff/*)
+            (cd $base && rm rancher/k3s/$name && rmdir -p "$(dirname rancher/k3s/$name)" 2>/dev/null) || true
+            ;;
+    esac
+done
 # Not what another kubelet has used.
 kubelet=/var/lib/kubelet
 if [ -e $kubelet/skiff-kubelet ] && [ ! -e $kubelet/cpu_manager_state ] && [ ! -e $kubelet/device-plugins ]; then

@@ -256,6 +256,20 @@ fn a_removal_empties_the_disk_of_the_datastore_and_no_other_mount() {
 }
 
 #[test]
+fn a_removal_deletes_its_own_links_at_the_paths_of_k3s() {
+    for removal in REMOVALS {
+        let script = format!(
+            "mkdir -p /etc/rancher/k3s /var/lib/rancher/k3s; cd /var/lib/rancher/k3s; mkdir agent server
+            ln -s /etc/skiff/skiff.yaml /etc/rancher/k3s/k3s.yaml; ln -s /var/lib/skiff/agent/images agent
+            ln -s /home/skiff/manifests server
+            {removal}
+            find /etc/rancher * | xargs"
+        );
+        assert_eq!(after_install("", &script), "server server/manifests", "{removal}");
+    }
+}
+
+#[test]
 fn a_removal_follows_no_symlink() {
     for removal in REMOVALS {
         let script = format!(

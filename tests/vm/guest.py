@@ -154,7 +154,8 @@ class Guest:
 
     def write(self, path: str, content: bytes) -> None:
         """Puts a whole file on the disk of the running machine, and syncs nothing else."""
-        self.sh(f"cat >/srv/new; sync /srv/new; mv /srv/new {path}; sync {Path(path).parent}", content)
+        parent = Path(path).parent
+        self.sh(f"cat >/srv/new; sync /srv/new; mkdir -p {parent}; mv /srv/new {path}; sync {parent}", content)
 
     def logs(self) -> str:
         """The ends of the console and of Skiff's log."""

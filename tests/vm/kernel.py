@@ -9,6 +9,7 @@ SYSCTLS = {
     "vm.panic_on_oom": "0",
     "kernel.panic": "10",
     "kernel.panic_on_oops": "1",
+    "kernel.keys.root_maxkeys": "1000000",
     "net.ipv4.ip_forward": "1",
     "net.bridge.bridge-nf-call-iptables": "1",
 }
@@ -36,7 +37,7 @@ def limits(cluster: Cluster) -> None:
 
 def swap(cluster: Cluster) -> None:
     cluster.server.sh("fallocate -l 1G /swap; chmod 600 /swap; mkswap /swap; swapon /swap")
-    cluster.restart()
+    cluster.configure_kubelet("memorySwap: {swapBehavior: LimitedSwap}")
     memory, total = map(int, cluster.server.sh("awk '/^(Mem|Swap)Total/ { print $2 }' /proc/meminfo").split())
     script = "cat /sys/fs/cgroup/memory.swap.max; dd if=/dev/zero of=/dev/null bs=70M count=1 2>/dev/null"
     resources = {"requests": {"memory": "60Mi"}, "limits": {"memory": "64Mi"}}

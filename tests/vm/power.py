@@ -5,6 +5,7 @@ import random
 import re
 import time
 
+from guest import Guest
 from hosts import eventually
 from kube import CONFIG_MAPS, Writer, busybox_image
 from workloads import IMAGES, Cluster, Web
@@ -13,20 +14,35 @@ from workloads import IMAGES, Cluster, Web
 DELAYS = r"Waiting for process: .*(?:containerd|skiff|busybox|pause).*|.*(?:skiff|containerd).*timed out\. Killing.*"
 
 
+def reboot_without_delay(server: Guest) -> None:
+    boot = server.boot_id()
+    server.sh("systemd-run --on-active=2 --timer-property=AccuracySec=1 systemctl reboot")
+    eventually("the machine has rebooted", lambda: server.boot_id() != boot)
+    log = (server.dir / "console.log").read_text(errors="replace") + server.sh("journalctl -b -1 -o cat _PID=1")
+    assert not re.findall(DELAYS, log), re.findall(DELAYS, log)
+
+
 def reboot(cluster: Cluster) -> None:
-    server = cluster.server
+    """By default the same pods run again."""
+    uid = cluster.web.pod()["metadata"]["uid"]
+    reboot_without_delay(cluster.server)
+    cluster.web.wait().reaches("web")
+    assert cluster.web.pod()["metadata"]["uid"] == uid
+
+
+def graceful_shutdown(cluster: Cluster) -> None:
+    cluster.configure_kubelet("shutdownGracePeriod: 240s\nshutdownGracePeriodCriticalPods: 60s")
+    eventually("the kubelet delays a shutdown", lambda: "kubelet" in cluster.server.sh("systemd-inhibit --list"))
     # The hook runs only if the kubelet stops the pod, and not systemd.
     hook = {"preStop": {"exec": {"command": ["/busybox", "sh", "-c", "sleep 3; echo stopped >/data/hook"]}}}
     with Web(cluster, "graceful", volume=cluster.claim("graceful"), lifecycle=hook) as web:
-        old, boot = web.pod()["metadata"]["name"], server.boot_id()
-        server.sh("systemd-run --on-active=2 --timer-property=AccuracySec=1 systemctl reboot")
-        eventually("the machine has rebooted", lambda: server.boot_id() != boot)
-        log = (server.dir / "console.log").read_text(errors="replace") + server.sh("journalctl -b -1 -o cat _PID=1")
-        assert not re.findall(DELAYS, log), re.findall(DELAYS, log)
-        assert web.wait().sh("cat /data/hook") == "stopped"
+        old = web.pod()["metadata"]["name"]
+        reboot_without_delay(cluster.server)
+        web.wait().reaches("web")
+        assert web.sh("cat /data/hook") == "stopped"
         status = json.loads(cluster.kubectl("get", "pod", old, "-o", "jsonpath={.status}"))
         assert status.get("reason") == "Terminated", status
-        web.reaches("web")
+        cluster.kubectl("delete", "pod", old)
 
 
 def power_cuts(cluster: Cluster) -> None:

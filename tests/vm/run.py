@@ -36,6 +36,7 @@ STEPS = {
     "firewalld": (network.firewalld, [DEBIAN]),
     "wireguard": (network.wireguard, [DEBIAN, OPENRC]),
     "reboot": (power.reboot, [DEBIAN]),
+    "graceful-shutdown": (power.graceful_shutdown, [DEBIAN]),
     "power-cuts": (power.power_cuts, [DEBIAN]),
     "uninstall": (service.uninstall, [DEBIAN]),
     "openrc": (service.openrc, [OPENRC]),

@@ -17,13 +17,6 @@ BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
 CORE = "/api/v1/namespaces/default"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 IMAGES = "/var/lib/skiff/agent/images"
-KUBELET_CONFIG = """\
-apiVersion: kubelet.config.k8s.io/v1beta1
-kind: KubeletConfiguration
-shutdownGracePeriod: 240s
-shutdownGracePeriodCriticalPods: 60s
-memorySwap: {swapBehavior: LimitedSwap}
-"""
 
 
 @dataclass
@@ -44,7 +37,6 @@ class Bench:
             guest.add(f"/srv/{name}", self.work / arch / name)
         guest.add_libraries_of(self.work / arch / "bin/skiff")
         guest.add(f"{IMAGES}/busybox.tar", busybox_image(guest.busybox, arch))
-        guest.add("/var/lib/skiff/agent/etc/kubelet.conf.d/10-test.conf", KUBELET_CONFIG)
         try:
             guest.power_on()
             guest.sh(f"{variables} /srv/install.sh {arguments}", timeout=3 * TIMEOUT_SECONDS)
@@ -106,6 +98,11 @@ class Cluster:
             return status["containerStatuses"][0]["state"]["terminated"]
 
         return eventually(f"{name} has ended", terminated), self.kubectl("logs", name)
+
+    def configure_kubelet(self, settings: str) -> None:
+        text = f"apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n{settings}\n"
+        self.server.write("/var/lib/skiff/agent/etc/kubelet.conf.d/50-test.conf", text.encode())
+        self.restart()
 
     def restart(self) -> None:
         self.server.sh("systemctl restart skiff")

@@ -11,7 +11,7 @@ pub(crate) fn check(input: &[u8]) -> bool {
             Path::new(directory).file_name().is_some_and(|name| name == directory.as_str()),
             "{directory:?}"
         );
-        if let Err(error) = toml_edit::Document::parse(text) {
+        if let Err(error) = text.parse::<toml::Table>() {
             panic!("{error} in:\n{text}");
         }
     }
