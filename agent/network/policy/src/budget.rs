@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-/// Steps for one policy. A step is one requirement of a selector, or one port name, tried on a pod or a namespace.
+/// Steps for one policy. A step is one requirement of a selector, one port name or one rule, for one pod.
 pub(crate) const MAX_POLICY_STEPS: usize = 5_000_000;
 /// Steps for all policies of a namespace.
 pub(crate) const MAX_NAMESPACE_STEPS: usize = 10_000_000;

@@ -45,7 +45,7 @@ pub(crate) enum Refusal {
     )]
     TooLarge,
     #[error(
-        "matching its peers against the pods exceeds the limit of {MAX_POLICY_STEPS} steps for a policy, or \
+        "matching its peers and rules with the pods exceeds the limit of {MAX_POLICY_STEPS} steps for a policy, or \
          {MAX_NAMESPACE_STEPS} for a namespace"
     )]
     TooCostly,
@@ -94,6 +94,8 @@ impl Part {
             policy.rules.iter().map(|(direction, rules)| (self.chain(*direction), *direction, &rules[..]));
         let (ruleset, size) = builder.policy(namespace, chains);
         (self.ruleset, self.problem) = (ruleset, policy.problem);
+        // The kernel validates a policy's rules again for each pod that jumps to them.
+        budget.spend(self.jumps.len().saturating_mul(self.ruleset.rules_with_jumps()));
         budget.left().ok_or(Refusal::TooCostly)?;
         if size.fits() { Ok(()) } else { Err(Refusal::TooLarge) }
     }

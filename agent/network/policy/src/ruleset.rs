@@ -40,6 +40,13 @@ impl Ruleset {
         self.chains.extend(other.chains.clone());
     }
 
+    /// The number of rules, where a jump also counts those of its target.
+    pub(crate) fn rules_with_jumps(&self) -> usize {
+        let target = |rule: &str| self.chains.get(rule.rsplit_once("jump ")?.1);
+        let rules = self.chains.values().flat_map(|chain| &chain.rules);
+        rules.map(|rule| 1 + target(rule).map_or(0, |chain| chain.rules.len())).sum()
+    }
+
     /// Whether an address is isolated, or has rights as a pod.
     pub(crate) fn mentions(&self, address: IpAddr) -> bool {
         let text = address.to_string();

@@ -85,3 +85,13 @@ fn selectors_by_pods_are_bounded_for_a_policy_and_for_its_namespace() {
     });
     assert_eq!(refused(&plan, "5000000 steps"), [("one", 1), ("two", 3)]);
 }
+
+#[test]
+fn rules_by_ports_by_pods_are_bounded() {
+    let from: Vec<_> =
+        (0..8).map(|n| json!({"ipBlock": {"cidr": format!("192.0.2.{}/32", 2 * n)}})).collect();
+    let ports: Vec<_> = (1..=8).map(|n| json!({"port": 2 * n})).collect();
+    let rules = json!(vec![json!({"from": from, "ports": ports}); 1000]);
+    let plan = plan(&[("few", 10, 1), ("many", 100, 1)], |_, _| rules.clone());
+    assert_eq!(refused(&plan, "5000000 steps"), [("many", 1)]);
+}
