@@ -28,7 +28,6 @@ mod process;
 mod programs;
 mod registries;
 mod supervisor;
-mod template;
 
 pub use config::Config;
 pub use error::Error;

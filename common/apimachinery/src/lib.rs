@@ -10,6 +10,7 @@ pub mod json;
 pub mod limits;
 pub mod quantity;
 pub mod selector;
+pub mod template;
 pub mod text;
 pub mod validation;
 pub mod yaml;

@@ -5,14 +5,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
+use skiff_apimachinery::template;
 use tracing::{debug, warn};
 
 use super::Setup;
 use super::document::Document;
-use crate::{Error, files, process, template};
+use crate::{Error, files, process};
 
 /// The first that exists counts.
 const TEMPLATES: [&str; 2] = ["config-v3.toml.tmpl", "config.toml.tmpl"];
+/// Empty, since what a template renders is merged over the base anyway.
+const BASE: &str = r#"{{define "base"}}{{end}}"#;
 const DROP_IN_DIRS: [&str; 2] = ["config.toml.d", "config-v3.toml.d"];
 
 /// Reads them, in the order in which they apply. Blocks.
@@ -25,7 +28,8 @@ pub(super) fn load(setup: &Setup) -> Result<Vec<Document>, Error> {
         let mut text = files::read_text(&path).map_err(Error::io("read", &path))?;
         let mut action = "parse";
         if template.as_ref() == Some(&path) {
-            let rendered = template::render(&text, &template_data(setup)).map_err(io::Error::other);
+            let rendered =
+                template::render(&format!("{BASE}{text}"), &template_data(setup)).map_err(io::Error::other);
             (text, action) = (rendered.map_err(Error::io("render", &path))?, "parse the output of");
         }
         let mut document =

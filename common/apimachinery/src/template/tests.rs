@@ -10,7 +10,6 @@ fn data() -> Value {
 fn actions_render_as_in_go() {
     for (source, expected) in [
         ("a \n{{- /* {{ end }} */ -}}\n b", "ab"),
-        (r#"{{ template "base" . }}{{.On}}"#, "true"),
         (r#"{{ deschemify .A.Path | printf "%s=%q" `p` }}"#, r#"p="/a\"b""#),
         (r#"{{ if not .On }}1{{ else if or (eq .A.Empty "x" "") .On }}2{{ else }}3{{ end }}"#, "2"),
         ("{{ with .A.Empty }}1{{ else with .List }}{{ len . }}{{ $.On }}{{ end }}", "2true"),

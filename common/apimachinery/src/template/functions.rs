@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::{MAX_OUTPUT, Problem};
-use crate::files::quoted;
 
 pub(super) fn is_true(value: &Value) -> bool {
     match value {
@@ -72,7 +71,7 @@ fn printf(format: &str, values: &[Value]) -> Option<Value> {
         }
         match format.next()? {
             '%' => text.push('%'),
-            'q' => text += &quoted(&values.next()?),
+            'q' => text += &Value::from(values.next()?).to_string(),
             's' | 'v' | 'd' | 't' => text += &values.next()?,
             _ => return None,
         }

@@ -1,4 +1,4 @@
-//! Go's `text/template`, as far as templates of containerd's configuration use it.
+//! Go's `text/template`, as far as templates in configuration files use it.
 //!
 //! Not implemented: `block`, `break`, `continue`, methods, order comparisons, and flags of `printf` verbs. Each is
 //! an error that names its line.
@@ -23,7 +23,7 @@ const MAX_STEPS: usize = 100_000;
 /// Why a template cannot be rendered. It quotes no text of the template, which may hold passwords.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {problem}")]
-pub(crate) struct TemplateError {
+pub struct TemplateError {
     line: usize,
     problem: Problem,
 }
@@ -40,10 +40,9 @@ enum Problem {
     TooLarge,
 }
 
-/// Renders a template, in which the template `base` is defined and empty.
-pub(crate) fn render(source: &str, data: &Value) -> Result<String, TemplateError> {
-    let (nodes, mut templates) = parse::parse(source)?;
-    templates.insert("base".to_owned(), Vec::new());
+/// Renders a template.
+pub fn render(source: &str, data: &Value) -> Result<String, TemplateError> {
+    let (nodes, templates) = parse::parse(source)?;
     let variables = vec![("$".to_owned(), data.clone())];
     let mut state = State { templates: &templates, variables, output: String::new(), line: 1, steps: 0 };
     match state.walk(&nodes, data, 0) {
