@@ -11,7 +11,7 @@ use skiff_kube::core::{ConfigMap, Node, ObjectReference, Secret, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, watch};
 
 use crate::eviction::Pressure;
 use crate::images::Images;
@@ -19,6 +19,7 @@ use crate::metrics::Metrics;
 use crate::node::Machine;
 use crate::pods::Pods;
 use crate::runtime::RuntimeState;
+use crate::spec::large_environment::LargeEnvironments;
 use crate::userns::UserNamespaces;
 use crate::{Config, NetworkHook};
 
@@ -46,8 +47,7 @@ pub(crate) struct Context {
     pub(crate) shutting_down: watch::Sender<bool>,
     /// The ids of the containers that an earlier shutdown has stopped.
     pub(crate) interrupted: Arc<HashSet<String>>,
-    /// Held while a container with a large environment is configured and created.
-    pub(crate) large_environment: Arc<Semaphore>,
+    pub(crate) large_environments: Arc<Mutex<LargeEnvironments>>,
 
     pub(crate) pods: Arc<Pods>,
     pub(crate) network_hook: Option<Arc<dyn NetworkHook>>,

@@ -19,7 +19,7 @@ use skiff_kube::recovery::supervise;
 use skiff_kube::{Api, Client, ObjectKey, Selector};
 use skiff_kubelet_server::Host;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use crate::context::{Context, node_reference};
@@ -199,7 +199,7 @@ impl Kubelet {
             pressure: watch::Sender::default(),
             shutting_down: watch::Sender::new(false),
             interrupted: Arc::new(interrupted),
-            large_environment: Arc::new(Semaphore::new(1)),
+            large_environments: Arc::default(),
             pods: Arc::new(Pods::new()),
             network_hook: self.network_hook.read().clone(),
             former_pod_cidrs: self.former_pod_cidrs.read().clone(),

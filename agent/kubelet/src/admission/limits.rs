@@ -21,7 +21,6 @@ const MAX_MOUNTS: usize = 4096;
 /// Each takes firewall rules.
 const MAX_HOST_PORTS: usize = 2048;
 const MAX_RESOURCE_NAMES: usize = 64;
-const MAX_DNS_OPTIONS: usize = 256;
 /// Each reads its file.
 const MAX_FILE_VARIABLES: usize = 256;
 /// Each takes a watch.
@@ -66,7 +65,6 @@ pub(crate) fn check(pod: &Pod) -> Result<(), Exceeded> {
     let lists = resources.flat_map(|resources| resources.requests.iter().chain(&resources.limits));
     let names: HashSet<_> = lists.chain(&spec.overhead).flat_map(|list| list.keys()).collect();
     at_most(MAX_RESOURCE_NAMES, "resource names", names.len())?;
-    at_most(MAX_DNS_OPTIONS, "DNS options", spec.dns_config.as_ref().map_or(0, |dns| len(&dns.options)))?;
     let variables = all().flat_map(|container| container.env.iter().flatten());
     let from_files = variables.filter_map(|variable| variable.value_from.as_ref()?.file_key_ref.as_ref());
     at_most(MAX_FILE_VARIABLES, "variables from files", from_files.count())?;
@@ -138,7 +136,6 @@ mod tests {
             "resource names",
             &|n| json!({"overhead": (0..n).map(|n| (n.to_string(), "1")).collect::<Value>()}),
         );
-        limited(256, "DNS options", &|n| json!({"dnsConfig": {"options": vec![json!({}); n]}}));
         limited(256, "variables from files", &|n| with("env", json!({"valueFrom": {"fileKeyRef": {}}}), n));
         limited(512, "ConfigMaps and Secrets", &|n| secrets(0..n));
     }

@@ -60,7 +60,7 @@ impl Pods {
         handles
     }
 
-    fn get(&self, uid: &str) -> Option<Arc<PodHandle>> {
+    pub(crate) fn get(&self, uid: &str) -> Option<Arc<PodHandle>> {
         self.handles.lock().get(uid).cloned()
     }
 

@@ -54,7 +54,7 @@ pub(crate) fn log_file(name: &str, attempt: u32) -> String {
 }
 
 /// Also prepares the files that are mounted into the container.
-pub(crate) async fn config(
+pub(super) async fn config(
     setting: &Setting<'_>,
     mut expander: Expander,
 ) -> Result<pb::ContainerConfig, SpecError> {

@@ -17,19 +17,19 @@ const SMALL_BYTES: usize = 128 << 10;
 pub(super) const VARIABLE_BYTES: usize = 32;
 
 /// Expands texts within one limit.
-pub(crate) struct Expander {
+pub(super) struct Expander {
     limit: usize,
     left: usize,
 }
 
 impl Expander {
     /// With a limit that nearly all containers are within.
-    pub(crate) fn new() -> Expander {
+    pub(super) fn new() -> Expander {
         Expander { limit: SMALL_BYTES, left: SMALL_BYTES }
     }
 
     /// With the limit of each container in a pod of so many.
-    pub(crate) fn large(containers: usize) -> Expander {
+    pub(super) fn large(containers: usize) -> Expander {
         let limit = (MAX_POD_BYTES / containers.max(1)).min(MAX_BYTES);
         Expander { limit, left: limit }
     }

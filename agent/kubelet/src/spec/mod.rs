@@ -4,8 +4,9 @@ pub(crate) mod container;
 mod dns;
 pub(crate) mod env;
 mod env_file;
-pub(crate) mod expand;
+mod expand;
 mod hosts;
+pub(crate) mod large_environment;
 mod metadata;
 mod mounts;
 pub(crate) mod resources;
@@ -137,6 +138,10 @@ pub(crate) enum SpecError {
     Downward(#[from] DownwardError),
     #[error("the environment and arguments expand to more than {0} bytes")]
     TooLarge(usize),
+    #[error(
+        "the large environments of this namespace's containers on the node exceed the limit of {0} bytes"
+    )]
+    NamespaceTooLarge(usize),
     #[error("couldn't parse env file {0:?}: {1}")]
     EnvFile(String, io::Error),
     #[error("environment variable key {0:?} not found in file {1:?}")]

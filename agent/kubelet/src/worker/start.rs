@@ -9,7 +9,6 @@ use skiff_cri::pb;
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 use skiff_volumes::Volume;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
 use super::supervise::age;
@@ -20,7 +19,7 @@ use crate::job::{Job, blocking};
 use crate::logs;
 use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
-use crate::spec::expand::Expander;
+use crate::spec::large_environment::{self, Permit};
 use crate::spec::{Member, Role, SpecError, describe};
 
 /// The first restart is at once, the second after this long; then the delay doubles.
@@ -224,7 +223,7 @@ impl Worker {
         pod: &Pod,
         member: &Member<'_>,
         batch: &mut Batch,
-    ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>, Option<OwnedSemaphorePermit>), Blocked> {
+    ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>, Permit), Blocked> {
         let newest = self.view.sandboxes.first().ok_or_else(Blocked::default)?;
         let (pod_sandbox_id, attempt) = (newest.id.clone(), newest.attempt);
         let made = match batch.sandbox.take() {
@@ -289,20 +288,14 @@ impl Worker {
             attempt,
             target,
         };
-        let (mut permit, containers) = (None, batch.containers);
         let config = async {
-            let mut config = container::config(&setting, Expander::new()).await;
-            // A small pod can expand to megabytes, and after a reboot all pods start at once.
-            if matches!(config, Err(SpecError::TooLarge(_))) {
-                permit = self.context.large_environment.clone().acquire_owned().await.ok();
-                config = container::config(&setting, Expander::large(containers)).await;
-            }
-            let config = config?;
+            let (config, permit) = large_environment::config(&setting, batch.containers).await?;
             let dir = Path::new(&sandbox.log_directory).join(name);
             blocking(move || fs::create_dir_all(&dir).map_err(|error| SpecError::File(dir, error))).await?;
-            Ok((config, container::devices(&setting)?))
+            Ok((config, container::devices(&setting)?, permit))
         };
-        let (config, devices) = config.await.map_err(|error| self.misconfigured(pod, member, &error))?;
+        let (config, devices, permit) =
+            config.await.map_err(|error| self.misconfigured(pod, member, &error))?;
         tracing::debug!(pod = %pod.key(), container = name, attempt, "creating a container");
         let (config, sandbox_config) = (Some(config), Some(sandbox.clone()));
         Ok((pb::CreateContainerRequest { pod_sandbox_id, config, sandbox_config }, devices, permit))
