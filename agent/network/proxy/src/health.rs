@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::http::{self, Handler, Response};
 use crate::metrics::{self, Metrics};
 use crate::problem::Problem;
+use crate::route::{Frontend, Protocol};
 
 /// How long changes may wait before the proxy is unhealthy; upstream's default.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -125,14 +126,26 @@ impl Health {
         };
     }
 
-    /// Opens the healthCheckNodePorts that are not open. Gives the Services for which that fails.
-    pub(crate) fn listen(&mut self) -> Vec<(ObjectKey, Problem)> {
+    /// Opens the healthCheckNodePorts that are not open, but none at which `owner` names a Service: the listener
+    /// would take it away. Gives the Services for which that fails.
+    pub(crate) fn listen(
+        &mut self,
+        owner: impl Fn(Frontend) -> Option<ObjectKey>,
+    ) -> Vec<(ObjectKey, Problem)> {
         let state = self.state.lock();
         let closed = state.checks.iter().filter(|(service, _)| !self.servers.contains_key(service));
         let closed: Vec<_> = closed.map(|(service, check)| (service.clone(), check.port)).collect();
         drop(state);
         let mut problems = Vec::new();
         for (service, port) in closed {
+            let mut addresses = self.config.node_ips.iter().copied().map(Some).chain([None]);
+            if let Some(owner) =
+                addresses.find_map(|address| owner(Frontend { address, protocol: Protocol::Tcp, port }))
+            {
+                problems
+                    .push((service, Problem::HealthCheck { port, cause: format!("Service {owner} has it") }));
+                continue;
+            }
             match http::listen((Ipv6Addr::UNSPECIFIED, port).into()) {
                 Ok(listener) => {
                     let config = self.config.clone();

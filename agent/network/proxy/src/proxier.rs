@@ -98,7 +98,9 @@ impl Proxier {
         for (key, check) in std::mem::take(&mut self.health_checks) {
             self.health.set_check(&key, check);
         }
-        let mut problems = self.health.listen();
+        let owner =
+            |frontend| self.rulesets.iter().find_map(|ruleset| ruleset.table.owner(frontend)).cloned();
+        let mut problems = self.health.listen(owner);
         self.rulesets.iter_mut().for_each(|ruleset| problems.append(&mut ruleset.problems));
         for (key, problem) in problems {
             if matches!(problem, Problem::Refused(_)) {

@@ -36,7 +36,10 @@ fn a_served_port_stays_with_its_service_across_a_reboot() {
         || ["10.79.0.1:80", "10.77.0.254:80", "10.78.0.254:80"].map(|to| ask(Some(&lab.client), Tcp, to).0);
     let mut proxy = start();
     proxy.apply(served());
-    proxy.apply(older());
+    let checked =
+        json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 80});
+    proxy.apply(older().chain(tenant("checked", 4, checked)));
+    proxy.verify();
     assert_eq!(answering(), [3; 3]);
     let conflict = "older ServiceAddressConflict: 10.77.0.254:80/TCP is not served: Service shop/shop has it";
     assert!(proxy.warnings().contains(&conflict.to_owned()));
