@@ -108,13 +108,15 @@ class Guest:
             run("mkfs.ext4", "-q", "-d", self.dir / "root", disk, "8G")
             shutil.rmtree(self.dir / "root")
         qemu, machine, cpu, console = MACHINES[self.arch]
-        accelerator = os.environ.get("SKIFF_VM_ACCEL", "tcg") if self.arch == "amd64" else "tcg"
+        cpus = os.environ.get("SKIFF_VM_CPUS")
         kernel = f"root=/dev/nvme0n1 rootwait rw console={console} mitigations=off no_timer_check nowatchdog"
+        kernel += " loglevel=5 cryptomgr.notests init_on_alloc=0 systemd.show_status=error systemd.condition_needs_update=0"
         options = [
-            ("-accel", accelerator),
+            ("-accel", "tcg"),
             ("-machine", machine),
             ("-cpu", cpu),
-            ("-smp", os.environ.get("SKIFF_VM_CPUS", "2")),
+            # A clock that counts instructions: however busy this machine is, no timeout in the guest expires.
+            ("-smp", cpus) if cpus else ("-icount", "shift=1"),
             ("-m", "2G"),
             ("-display", "none"),
             ("-chardev", f"file,id=console,path={self.dir}/console.log,append=on"),

@@ -28,7 +28,7 @@ say() { echo "guest root: $*" >&2; }
 finish_systemd() {
     systemctl --quiet --root="$root" enable systemd-networkd systemd-resolved
     systemctl --quiet --root="$root" disable firewalld nftables nfs-server nfs-blkmap nfs-client.target rpcbind
-    systemctl --quiet --root="$root" mask timers.target getty.target
+    systemctl --quiet --root="$root" mask timers.target getty.target systemd-binfmt e2scrub_reap
     ln -sf ../run/systemd/resolve/stub-resolv.conf "$root/etc/resolv.conf"
     # A hundred profiles of desktop programs, which an emulator takes minutes to compile.
     find "$root/etc/apparmor.d" -maxdepth 1 -type f -delete

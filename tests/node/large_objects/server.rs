@@ -42,12 +42,14 @@ impl Server {
         Server { cluster, _launcher: launcher }
     }
 
-    /// Sends a request, again after a 429; an error is a refusal.
+    /// Sends a request, again after a 429 that is not for good, as that of a full namespace is. An error is a refusal.
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
+        let mut attempts = 0;
         let (status, response) = eventually("the server responds", || {
             self.cluster.server().pid();
             let (status, response) = self.cluster.api.request(method, path, body)?;
-            require(status != 429, &response).map(|()| (status, response))
+            attempts += 1;
+            require(status != 429 || attempts == 10, &response).map(|()| (status, response))
         });
         require(status < 300, format_args!("{status} {response:.400}"))
     }
