@@ -936,7 +936,7 @@ flag() { # flag <names, with | between them>
 }
 # The data-dir of a config file, which may have a byte order mark and CRLF.
 configured() {
-    LC_ALL=C sed -n 's/[[:space:]]*$//; s/^[^ -~]*data-dir *:[[:space:]]*//p' "$1" | while IFS= read -r text || [ -n "$text" ]; do
+    { tr '\r' '\n' <"$1" && echo; } | LC_ALL=C sed -n 's/[[:space:]]*$//; s/^[^ -~]*data-dir *:[[:space:]]*//p' | while IFS= read -r text; do
         printf '%s\n' "$text" | case "$text" in
             \"*) unquote ' \t' | head -n 1 ;;
             \'*) sed -E "s/^'(([^']|'')*)'.*/\\1/; s/''/'/g" ;;

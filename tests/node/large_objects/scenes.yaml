@@ -57,6 +57,7 @@
     spec:
       hostname: a
       subdomain: a
+      serviceAccountName: default
       hostAliases: [{ip: 10.99.0.4, hostnames: [a]}]
       dnsConfig: {nameservers: [10.43.0.10], searches: [a.test], options: [{name: ndots, value: "2"}]}
       imagePullSecrets: [{name: a}]
@@ -64,7 +65,8 @@
       tolerations: [{key: a, value: b, effect: NoExecute}]
       securityContext: {supplementalGroups: [1], sysctls: [{name: net.ipv4.tcp_syncookies, value: "1"}]}
       topologySpreadConstraints:
-      - {maxSkew: 1, topologyKey: a, whenUnsatisfiable: ScheduleAnyway, labelSelector: *selector, matchLabelKeys: [a]}
+      - {maxSkew: 1, topologyKey: a, whenUnsatisfiable: ScheduleAnyway, labelSelector: *selector, matchLabelKeys: [a],
+         nodeAffinityPolicy: Honor, nodeTaintsPolicy: Honor}
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -128,6 +130,27 @@
     spec:
       readinessGates: [{conditionType: a}]
       initContainers: [{name: init, command: ["true"], args: [a], env: [{name: A, value: a}]}]
+- - apiVersion: v1
+    kind: Pod
+    metadata: {name: a}
+    spec:
+      affinity:
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution: [*pods]
+          preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, podAffinityTerm: *pods}]
+- - apiVersion: v1
+    kind: Pod
+    metadata: {name: a}
+    spec:
+      nodeName: n1
+      containers: [{securityContext: {seLinuxOptions: {user: a, role: a, type: a, level: s0}}}]
+      volumes:
+      - {name: a, flexVolume: {driver: a, fsType: a}}
+      - {name: b, iscsi: {targetPortal: a, iqn: "iqn.2001-04.test.lab:a", lun: 0, fsType: a}}
+      - {name: c, rbd: {monitors: [a], image: a, fsType: a}}
+      - {name: d, storageos: {volumeName: a, fsType: a}}
+      - name: e
+        scaleIO: {gateway: a, system: a, volumeName: a, secretRef: {name: a}, fsType: a, protectionDomain: a, storagePool: a}
 - - apiVersion: v1
     kind: Secret
     metadata: {name: a}

@@ -42,7 +42,7 @@ impl Server {
         Server { cluster, _launcher: launcher }
     }
 
-    /// Sends a request, again after a 429 that is not for good, as that of a full namespace is. An error is a refusal.
+    /// Sends a request, up to ten times while it gets 429, as a full namespace always does. An error is a refusal.
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
         let mut attempts = 0;
         let (status, response) = eventually("the server responds", || {
