@@ -37,8 +37,8 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, Problem> {
         "and" => arguments.iter().find(|value| !is_true(value)).or(arguments.last()).cloned(),
         "or" => arguments.iter().find(|value| is_true(value)).or(arguments.last()).cloned(),
         "not" => only.map(|value| (!is_true(value)).into()),
-        "eq" => several.map(|(first, others)| others.contains(first).into()),
-        "ne" => several.map(|(first, others)| (!others.contains(first)).into()),
+        "eq" => several.map(|(first, others)| equals_any(first, others).into()),
+        "ne" => several.map(|(first, others)| (!equals_any(first, others)).into()),
         "len" => only.and_then(length).map(Value::from),
         "index" => several.map(|(first, keys)| keys.iter().fold(first, index).clone()),
         "print" => Some(printed().concat().into()),
@@ -53,6 +53,12 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, Problem> {
         Some(value) if length(&value).is_some_and(|length| length > MAX_OUTPUT) => Err(Problem::TooLarge),
         result => result.ok_or_else(|| Problem::Arguments(name.to_owned())),
     }
+}
+
+/// A missing key of a map is the empty string.
+fn equals_any(first: &Value, others: &[Value]) -> bool {
+    let is_empty = |value: &Value| value.is_null() || value.as_str() == Some("");
+    others.iter().any(|other| other == first || (is_empty(other) && is_empty(first)))
 }
 
 fn index<'a>(value: &'a Value, key: &Value) -> &'a Value {

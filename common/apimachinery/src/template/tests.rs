@@ -20,6 +20,7 @@ fn actions_render_as_in_go() {
             "y1",
         ),
         (r#"{{ define "t" }}<{{ . }}>{{ end }}{{ template "t" "}}" }}"#, "<}}>"),
+        (r#"{{ eq (index .Map "absent") "" }}"#, "true"),
         ("{{ if .Map.absent }}1{{ end }}{{ toJson .List }}", r#"["x","y"]"#),
     ] {
         assert_eq!(render(source, &data()).unwrap(), expected, "{source}");
