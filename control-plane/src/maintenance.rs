@@ -10,7 +10,8 @@ use skiff_net::serve::Stop;
 use tokio::task::JoinSet;
 
 use crate::bootstrap::ca_rotation::NodeKind;
-use crate::pki::{ExpiryMonitor, Pki};
+use crate::files;
+use crate::pki::{ExpiryMonitor, Pki, shared_files};
 use crate::snapshots::{SnapshotManager, TimeZone};
 use crate::supervisor::{Supervisor, write_files};
 use crate::token::Encryption;
@@ -71,19 +72,17 @@ pub async fn sync_secrets(
     node: String,
     mut stop: Stop,
 ) {
-    let mut keys = String::new();
+    let (mut keys, mut loaded) = (String::new(), Vec::new());
     let (cas_check, keys_check) = (Check::new(Area::Certificates), Check::new(Area::Server));
     loop {
-        let synced = match supervisor.sync_cas().await {
-            Ok(true) => {
-                let renewed = api.as_ref().map(|api| api.reload_pki(&supervisor.pki));
-                match renewed.transpose() {
-                    Ok(_) => supervisor.record_rotated(NodeKind::Server, &node).await,
-                    Err(problem) => Err(problem),
-                }
+        let synced = async {
+            let has_old = supervisor.sync_cas().await?;
+            if let Some(api) = &api {
+                reload_changed_pki(api.as_ref(), &supervisor.pki, &mut loaded)?;
             }
-            synced => synced.map(drop),
-        };
+            if has_old { supervisor.record_rotated(NodeKind::Server, &node).await } else { Ok(()) }
+        }
+        .await;
         cas_check.set(synced.as_ref().err().map(|why| format!("failed to sync the cluster CAs: {why}")));
         if let Err(problem) = synced {
             tracing::debug!(problem, "failed to sync the cluster CAs; retrying");
@@ -101,6 +100,22 @@ pub async fn sync_secrets(
             () = tokio::time::sleep(SYNC_INTERVAL) => {}
         }
     }
+}
+
+/// Reloads the API server's CAs, keys and front proxy certificate if their files differ from `loaded`.
+fn reload_changed_pki(
+    api: &dyn ApiServerKeys,
+    pki: &Pki,
+    loaded: &mut Vec<Option<Vec<u8>>>,
+) -> Result<(), String> {
+    let front_proxy = ["crt", "key"].map(|extension| pki.file("client-auth-proxy", extension));
+    let paths = shared_files().map(|name| pki.dir().join(name)).chain(front_proxy);
+    let current = paths.map(|path| files::read(&path)).collect::<Result<Vec<_>, _>>()?;
+    if *loaded != current {
+        api.reload_pki(pki)?;
+        *loaded = current;
+    }
+    Ok(())
 }
 
 /// Applies the current encryption keys and records that for the other servers; `recorded` is the digest
@@ -196,5 +211,41 @@ pub async fn renew_certificates(supervisor: Arc<Supervisor>, mut stop: Stop) {
             () = stop.wait() => return,
             () = tokio::time::sleep(interval) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::pki::Names;
+
+    #[derive(Default)]
+    struct Reloads(AtomicUsize);
+
+    impl ApiServerKeys for Reloads {
+        fn reload_pki(&self, _: &Pki) -> Result<(), String> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        }
+
+        fn set_encryption(&self, _: &Encryption) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn the_api_server_reloads_a_renewed_front_proxy_certificate_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path().join("tls"), Names::default());
+        pki.ensure_cas().unwrap();
+        let (api, mut loaded) = (Reloads::default(), Vec::new());
+        let reloads = [0, 1, 360, 361].map(|days| {
+            pki.ensure_leaves(SystemTime::now() + Duration::from_secs(days * 86_400)).unwrap();
+            reload_changed_pki(&api, &pki, &mut loaded).unwrap();
+            api.0.load(Ordering::Relaxed)
+        });
+        assert_eq!(reloads, [1, 1, 2, 2]);
     }
 }

@@ -74,6 +74,11 @@ fn the_node_outlives_rotations_a_reset_and_the_loss_of_its_network() {
     eventually("the node trusts the new CAs alone", || {
         host.try_script("cd /var/lib/skiff; cmp server/tls/client-ca.crt agent/client-ca.crt")
     });
+    eventually("pods trust the new CA alone", || {
+        host.try_script(&format!(
+            "{SKIFF} kubectl get configmap kube-root-ca.crt -o 'jsonpath={{.data.ca\\.crt}}' | cmp - /var/lib/skiff/server/tls/server-ca.crt"
+        ))
+    });
     reaches(host, "n1");
     assert_eq!(server.containerd().pid, containerd, "the node was not restarted");
 
