@@ -26,6 +26,8 @@ use crate::types::{MemberNode, Membership, StoredMembership, TypeConfig};
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// A learner this far into the leader's log is in sync, in percent: etcd's rule.
 const IN_SYNC_PERCENT: u64 = 90;
+/// How long a promotion waits for that; well within etcdctl's 5 s.
+const IN_SYNC_WAIT: Duration = Duration::from_secs(2);
 /// How often wanted voters are looked at.
 const PROMOTE_TICK: Duration = Duration::from_millis(100);
 /// A wanted voter is promoted once it lags by no more entries than this.
@@ -125,7 +127,13 @@ async fn promote(core: &Arc<Core>, id: u64) -> Result<u64> {
     if core.config.strict_reconfig {
         ready_to_promote(&members, id)?;
     }
-    if !in_sync(core, id) {
+    // A learner shows entries as applied before its acknowledgement of them arrives here.
+    let acknowledged = async {
+        while !in_sync(core, id) {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    if tokio::time::timeout(IN_SYNC_WAIT, acknowledged).await.is_err() {
         return Err(ApiError::LearnerNotReady.into());
     }
     append(core, |voters, _| {
