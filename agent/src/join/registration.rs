@@ -86,18 +86,16 @@ impl Identity {
         }
     }
 
-    /// Without a receipt, a Node counts as deleted.
+    /// There is no receipt if the servers failed right after the registration.
     async fn is_lost(&self, uid: &str) -> Result<bool, JoinError> {
-        match self.saved_registration().filter(|saved| saved.uid == uid) {
-            Some(saved) => self.recover(&saved).await,
-            None => Ok(false),
-        }
+        let saved = self.saved_registration().filter(|saved| saved.uid == uid);
+        self.recover(&saved.map_or(serde_json::Value::Null, |saved| saved.receipt)).await
     }
 
     /// A restore may lose the record and keep the Node, so a saved receipt is checked too.
     async fn record_registration(&self, uid: &str) -> Result<(), JoinError> {
         if let Some(saved) = self.saved_registration()
-            && !self.recover(&saved).await?
+            && !self.recover(&saved.receipt).await?
             && saved.uid == uid
         {
             return Ok(());
@@ -107,9 +105,9 @@ impl Identity {
         Ok(files::write(&self.dir().join(FILE), &json.map_err(std::io::Error::from)?, Readers::Owner)?)
     }
 
-    /// Whether a restore has lost this registration. If so, the node has its name again.
-    async fn recover(&self, saved: &Registration) -> Result<bool, JoinError> {
-        let is_lost = self.post_json(wire::NODE_RECOVERY, &saved.receipt).await?;
+    /// Whether a restore has lost the registration. If so, the node has its name again.
+    async fn recover(&self, receipt: &serde_json::Value) -> Result<bool, JoinError> {
+        let is_lost = self.post_json(wire::NODE_RECOVERY, receipt).await?;
         if is_lost {
             self.claim_name().await?;
         }
@@ -119,7 +117,7 @@ impl Identity {
     /// Reserves the name with the saved receipt, for a node that was down during a restore; true on success.
     pub(super) async fn recover_name(&self) -> bool {
         let Some(saved) = self.saved_registration() else { return false };
-        matches!(self.recover(&saved).await, Ok(true))
+        matches!(self.recover(&saved.receipt).await, Ok(true))
     }
 
     /// `None` also if it is unreadable: a server gives a new receipt.

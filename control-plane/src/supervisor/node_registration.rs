@@ -14,7 +14,7 @@ use skiff_token::wire;
 
 use super::access::{AgentAccess, Caller, RecoveryAccess};
 use super::body::Json;
-use super::{HttpError, node_password};
+use super::{HttpError, node_password, revocation};
 use crate::cluster_history::proof_key;
 use crate::records::{Change, Records};
 
@@ -52,13 +52,18 @@ pub(super) async fn record(
     Registrant::new(&access, &headers)?.record(uid, chrono::Utc::now().timestamp_millis()).await.map(Json)
 }
 
-/// Responds whether a restore has lost the registration of a receipt, and if so reserves the name again.
+/// Responds whether a restore has lost the registration of a receipt, and if so reserves the name again. A node
+/// without a receipt needs its token for that.
 pub(super) async fn recover(
     RecoveryAccess(access): RecoveryAccess,
     headers: HeaderMap,
-    Json(receipt): Json<Receipt>,
+    Json(receipt): Json<Option<Receipt>>,
 ) -> Result<Json<bool>, HttpError> {
-    Registrant::new(&access, &headers)?.recover(&receipt).await.map(Json)
+    let node = Registrant::new(&access, &headers)?;
+    Ok(Json(match receipt {
+        Some(receipt) => node.recover(&receipt).await?,
+        None => node.is_unknown().await?,
+    }))
 }
 
 /// A node that its certificate has authenticated. Its password is not verified yet.
@@ -122,6 +127,11 @@ impl<'a> Registrant<'a> {
             );
         }
         Ok(true)
+    }
+
+    /// Whether the datastore is older than the node's join: a deletion replaces the password with a revocation.
+    async fn is_unknown(&self) -> Result<bool, HttpError> {
+        Ok(!self.holds_name().await? && !revocation::was_deleted(self.records, self.name).await?)
     }
 
     async fn holds_name(&self) -> Result<bool, HttpError> {
@@ -197,6 +207,17 @@ mod tests {
         }
         delete(&restored).await;
         assert!(!node.recover(&receipt).await.unwrap() && !node.holds_name().await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_node_without_a_receipt_is_lost_only_if_the_data_is_older_than_its_join() {
+        let records = in_memory();
+        let node = node(&records, "first");
+        assert!(node.is_unknown().await.unwrap());
+        node_password::ensure(&records, "a1", "first".to_owned()).await.unwrap();
+        assert!(!node.is_unknown().await.unwrap());
+        delete(&records).await;
+        assert!(!node.is_unknown().await.unwrap());
     }
 
     #[tokio::test]

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) use self::filter::filter;
 use self::record::{PREFIX, Revocation};
-pub(super) use self::record::{reinstate, revoke};
+pub(super) use self::record::{reinstate, revoke, was_deleted};
 use super::{ClientCertificate, HttpError, node_password};
 use crate::pki::NodeCredential;
 use crate::records::{Change, Records};

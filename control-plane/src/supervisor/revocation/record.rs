@@ -56,6 +56,11 @@ pub(super) fn key(node: &str) -> String {
     format!("{PREFIX}{node}")
 }
 
+/// Whether a node of this name was ever deleted.
+pub(in crate::supervisor) async fn was_deleted(records: &Records, node: &str) -> Result<bool, HttpError> {
+    Ok(records.get(&key(node)).await.map_err(|error| HttpError::from_store(&error))?.is_some())
+}
+
 /// The change that revokes a node's certificates, for the transaction that deletes this password record.
 pub(in crate::supervisor) async fn revoke(
     records: &Records,
