@@ -106,6 +106,8 @@ fn the_summary_shows_what_a_pod_uses() {
         for (object, pointer, least) in [
             (node, "/cpu/usageCoreNanoSeconds", 1),
             (node, "/memory/workingSetBytes", 8 << 20),
+            (node, "/swap/swapUsageBytes", 0),
+            (node, "/swap/swapAvailableBytes", 0),
             (node, "/fs/availableBytes", 1),
             (node, "/runtime/imageFs/capacityBytes", 1),
             (stats, "/memory/workingSetBytes", 8 << 20),

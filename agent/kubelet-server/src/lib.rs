@@ -14,6 +14,7 @@ mod request;
 mod response;
 mod routes;
 mod streams;
+mod summary;
 mod tls;
 pub mod virtual_kubelet;
 

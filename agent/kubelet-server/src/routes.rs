@@ -17,7 +17,7 @@ use crate::listener::Connection;
 use crate::request::{self, Query, Request};
 use crate::response::{HttpError, JSON, Response, Result, whole};
 use crate::streams::{self, Target};
-use crate::{Host, Options, healthz, local_path, logs, metrics, node_logs, pods};
+use crate::{Host, Options, healthz, local_path, logs, metrics, node_logs, pods, summary};
 
 /// What all connections share.
 pub(crate) struct Server {
@@ -69,7 +69,9 @@ impl Server {
             ("healthz", []) => healthz::all(&*self.host, &query),
             ("healthz", [check]) => healthz::one(&*self.host, check),
             ("configz", []) => Ok(whole(JSON, self.host.configz().to_string())),
-            ("stats", ["summary"]) => self.summary(query.flag("only_cpu_and_memory")).await,
+            ("stats", ["summary"]) => {
+                summary::get(&*self.stats()?, &self.host.pods(), query.flag("only_cpu_and_memory")).await
+            }
             ("metrics", []) => Ok(metrics::kubelet(&*self.host).await),
             ("metrics", ["probes"]) => Ok(whole(metrics::CONTENT_TYPE, self.host.probe_metrics())),
             ("metrics", ["resource"]) => Ok(metrics::resource(&*self.stats()?, &self.host.pods()).await),
@@ -99,14 +101,5 @@ impl Server {
         let waiting =
             || HttpError::new(StatusCode::SERVICE_UNAVAILABLE, "the container runtime is not up yet");
         self.host.stats().ok_or_else(waiting)
-    }
-
-    async fn summary(&self, only_cpu_and_memory: bool) -> Result {
-        let stats = self.stats()?;
-        let summary = stats.summary(&self.host.pods(), only_cpu_and_memory).await;
-        let summary = summary.map_err(|error| HttpError::internal(format!("Internal Error: {error}")))?;
-        let volumes = if only_cpu_and_memory { Vec::new() } else { stats.persistent_volumes().stats().await };
-        let summary = summary.with_volumes(volumes);
-        Ok(whole(JSON, serde_json::to_vec_pretty(&summary).map_err(HttpError::internal)?))
     }
 }

@@ -12,6 +12,8 @@ use crate::{Summary, procfs};
 pub struct SwapUsage {
     /// Of the whole node.
     pub node: Option<u64>,
+    /// What the node has left.
+    pub node_available: Option<u64>,
     /// By the UID of a pod or the id of a container.
     pub by_id: HashMap<String, u64>,
 }
@@ -28,5 +30,10 @@ pub(crate) fn usage(cgroups: &Cgroups, summary: &Summary) -> SwapUsage {
             by_id.extend(child.map(|(_, bytes)| (container.id.clone(), *bytes)).max());
         }
     }
-    SwapUsage { node: procfs::swap().ok().map(|swap| swap.capacity.saturating_sub(swap.available)), by_id }
+    let level = procfs::swap().ok();
+    SwapUsage {
+        node: level.map(|swap| swap.capacity.saturating_sub(swap.available)),
+        node_available: level.map(|swap| swap.available),
+        by_id,
+    }
 }
