@@ -43,6 +43,20 @@ impl KubeletArgsError {
     }
 }
 
+/// Those that are not empty. As in K3s, the path of `config` or `config-dir` may be the next argument.
+fn arguments(settings: &Settings) -> Vec<String> {
+    let mut all = Vec::<String>::new();
+    for text in settings.strings("kubelet-arg").into_iter().filter(|text| !text.trim().is_empty()) {
+        match all.last_mut() {
+            Some(last) if matches!(last.trim_start_matches('-'), "config" | "config-dir") => {
+                *last = format!("{last}={text}")
+            }
+            _ => all.push(text),
+        }
+    }
+    all
+}
+
 /// The arguments of a kubelet.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct KubeletArgs {
@@ -63,7 +77,8 @@ impl KubeletArgs {
         agent_dir: &Path,
         warnings: &mut Vec<String>,
     ) -> Result<KubeletArgs, KubeletArgsError> {
-        let (mut args, given) = (KubeletArgs::default(), KUBELET.args(settings));
+        let (mut args, texts) = (KubeletArgs::default(), arguments(settings));
+        let given: Vec<_> = texts.iter().map(|text| Arg::parse("kubelet-arg", text)).collect();
         let last = |name: &str| given.iter().rfind(|arg| arg.name == name);
         let path = |name| last(name).filter(|arg| !arg.value.is_empty()).map(|arg| Path::new(&arg.value));
         let files = ConfigFiles::read(&agent_dir.join(DROP_INS), path("config"), path("config-dir"))?;
@@ -83,7 +98,7 @@ impl KubeletArgs {
                 warnings.push(format!("{place} has no effect: Skiff does not support it"));
             }
         }
-        for text in settings.strings("kubelet-arg") {
+        for text in texts {
             args.take(&text, warnings)?;
         }
         Ok(args)

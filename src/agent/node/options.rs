@@ -96,6 +96,11 @@ impl Options {
             // A bad value is reported when the node starts.
             let _ = args.apply(&mut kubelet);
         }
+        if kubelet.has_graceful_shutdown() && settings.bool("node-autonomy") {
+            warnings.push(
+                "--node-autonomy does not restart the pods that shutdownGracePeriod terminates".to_owned(),
+            );
+        }
         for flag in CREDENTIAL_PROVIDER {
             if settings.given(flag) && !Path::new(settings.text(flag)).exists() {
                 warnings.push(format!("--{flag} has no effect: {} does not exist", settings.text(flag)));
@@ -369,6 +374,17 @@ mod tests {
             let error = config(&read(text).0, &cluster()).err().expect(text);
             assert!(error.starts_with(&format!("{path}: {expected}")), "{error}");
         }
+    }
+
+    #[test]
+    fn a_shutdown_grace_period_beside_autonomy_is_warned_of() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "shutdownGracePeriod: 30s").unwrap();
+        // K3s's other spelling, with the path as an argument of its own.
+        let line = format!("--kubelet-arg=--config --kubelet-arg={}", file.path().display());
+        assert_eq!(options(&AGENT, &line).1, [""; 0]);
+        let (_, warnings) = options(&AGENT, &format!("{line} --node-autonomy"));
+        assert!(warnings.concat().contains("does not restart the pods"), "{warnings:?}");
     }
 
     #[test]

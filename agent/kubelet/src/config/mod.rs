@@ -254,6 +254,11 @@ impl Config {
         self.root_dir.join("pods").join(uid)
     }
 
+    /// Whether pods are terminated, and not merely stopped, before the host shuts down.
+    pub fn has_graceful_shutdown(&self) -> bool {
+        !self.shutdown_grace_period.is_zero() || !self.shutdown_grace_period_by_pod_priority.is_empty()
+    }
+
     /// The answer of `/configz`.
     pub(crate) fn configz(&self) -> Value {
         let seconds = |duration: Duration| format!("{}s", duration.as_secs_f64());

@@ -11,7 +11,7 @@ use super::cloud_provider;
 use crate::Config;
 use crate::context::Context;
 
-/// The largest images are listed, each with so many names.
+/// Of each image that is listed.
 const MAX_NAMES: usize = 5;
 /// Without these, the API server refuses to resize a pod's own resources or its init containers.
 const DECLARED_FEATURES: [&str; 2] =

@@ -42,10 +42,10 @@ fn group_of(groups: &Groups, priority: i32) -> Option<i32> {
 }
 
 pub(crate) async fn run(context: Arc<Context>) {
-    let groups = groups(&context.config);
-    if groups.is_empty() {
+    if !context.config.has_graceful_shutdown() {
         return std::future::pending().await;
     }
+    let groups = groups(&context.config);
     let (mut backoff, mut reported) = (RECONNECT, false);
     loop {
         let Err(error) = watch(&context, &groups, &mut reported).await;
