@@ -92,6 +92,46 @@ fn pods_outlive_a_reload_of_the_firewall_and_new_or_missing_addresses() {
 }
 
 #[test]
+fn an_agent_returns_to_its_first_address_and_with_autonomy_boots_without_one_soak() {
+    let cluster = shared::start(Options { agents: 1, node_args: &["--node-autonomy"], ..Options::default() });
+    let (ns, agent) = (cluster.namespace("uplinks"), cluster.worker());
+    let spec = "
+        volumes: [{name: seen, hostPath: {path: /run/seen, type: DirectoryOrCreate}}]
+        containers: [{serve: touch /seen/uplinks, volumeMounts: [{name: seen, mountPath: /seen}]}]";
+    ns.run_pod("web", spec);
+    let wait_at = |address: &str| {
+        cluster.wait_node(agent, &format!("is at {address}"), |node| is_at(node, address));
+        eventually("its kubelet is reached", || ns.log("web", "main"));
+    };
+    renumber(agent, "10.77.0.12");
+    wait_at("10.77.0.12");
+    agent.host.script("ip address add 10.77.0.2/24 dev eth0; ip route add 10.77.0.1 dev eth0 src 10.77.0.2");
+    wait_at("10.77.0.2");
+
+    eventually("the pod is saved", || {
+        agent.host.try_script("grep -rq seen/uplinks /var/lib/skiff/agent/autonomy")
+    });
+    agent.lose_all_but_the_disk();
+    agent.host.script("rm -r /run/seen; ip link delete flannel.1; ip address flush dev eth0");
+    agent.start();
+    eventually("the pod runs without an address", || agent.host.read("/run/seen/uplinks"));
+    renumber(agent, "10.77.0.22");
+    wait_at("10.77.0.22");
+}
+
+#[test]
+fn one_of_three_servers_follows_its_address_and_still_counts_for_the_quorum_soak() {
+    let cluster = shared::start(Options { servers: 3, ..Options::default() });
+    let moved = &cluster.servers[1];
+    renumber(moved, "10.77.0.12");
+    cluster.wait_node(moved, "has its new address", |node| is_at(node, "10.77.0.12"));
+    cluster.servers[2].end("KILL");
+    eventually("the other two commit a write", || {
+        moved.host.try_script(&format!("{KUBECTL} label --overwrite node n2 moved=true"))
+    });
+}
+
+#[test]
 fn a_broken_nft_makes_the_network_unavailable_unless_the_release_has_its_own() {
     let cluster = shared::start(Options::default());
     let (server, host) = (cluster.server(), &cluster.server().host);
