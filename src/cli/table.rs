@@ -70,7 +70,7 @@ const FLAGS: &[Flag] = &[
     on(Member, "listen-client-http-urls", List, "", "URLs to listen on for client HTTP traffic; --listen-client-urls then serve only gRPC."),
     on(Member, "enable-grpc-gateway", Bool, "true", "Serve the gRPC gateway (JSON over HTTP) under /v3/."),
     on(Member, "listen-peer-urls", List, "http://localhost:2380", "URLs to listen on for peer traffic."),
-    on(Member, "snapshot-count", Int, "10000", "If set, the number of applied entries after which the state is flushed and the Raft log truncated. This always happens after 64 MiB or five minutes."),
+    on(Member, "snapshot-count", Int, "10000", "If set, the number of applied entries after which the state is flushed and the Raft log truncated. This always happens after 64 MiB or an hour."),
     on(Member, "snapshot-catchup-entries", Int, "5000", "Number of Raft log entries retained for slow followers; fewer if they average more than 16 KiB.")
         .or(&["experimental-snapshot-catchup-entries"]),
     on(Member, "snapshot-format", Choice(&["etcd", "native"]), "etcd", "Format of `etcdctl snapshot save`: etcd, which etcd's tools also read, or native, which only Skiff restores but is faster. Not an etcd flag."),
