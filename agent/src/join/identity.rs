@@ -436,10 +436,13 @@ impl Asker<'_> {
         let path = format!("{}/{}.crt", wire::PREFIX, kind.name());
         let pem = self.ask(&path, right, Some(request.csr)).await?;
         let certificate = Certificate::read(&pem, request.key_pem.as_bytes())
-            .map_err(|problem| JoinError::Answer { path: path.clone(), problem })?;
+            .map_err(|problem| JoinError::Answer { path, problem })?;
+        // Temporary: the server may have booted in the past.
         if certificate.not_after <= SystemTime::now() {
-            let problem = "the certificate has expired; check the clocks of node and server".to_owned();
-            return Err(JoinError::Answer { path, problem });
+            let error = std::io::Error::other(
+                "it issued an expired certificate; check the clocks of this node and the server",
+            );
+            return Err(JoinError::Unreachable { server: self.options.server.to_string(), error });
         }
         certificates::save(&self.options.dir, kind, &pem, &request.key_pem)?;
         Ok(certificate)
