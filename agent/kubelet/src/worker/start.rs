@@ -115,6 +115,10 @@ impl Worker {
         let lasted =
             if started_at > 0 { age(started_at).saturating_sub(age(finished_at)) } else { Duration::ZERO };
         let backoff = starts.backoff_after(lasted);
+        // An end in the future means that the clock was set back, perhaps by years.
+        if age(finished_at).is_zero() {
+            return Ok(Some(backoff));
+        }
         let Some(left) = backoff.checked_sub(age(finished_at)).filter(|left| !left.is_zero()) else {
             return Ok(Some(backoff));
         };
