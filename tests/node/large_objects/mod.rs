@@ -152,7 +152,7 @@ impl Generator {
         let (server, scene) = (&self.server, &self.scenes[index]);
         let baseline = *self.baselines.entry(index).or_insert_with(|| {
             let cost = server.run(scene, |tenant| drop((index == 0).then(|| tenant.wait_ready("a"))));
-            cost.expect("a valid scene")
+            cost.inspect(|cost| eprintln!("  as written: {cost:.2?}")).expect("a valid scene")
         });
         let cost = server.run(&grown, |_| {
             if restart {

@@ -10,8 +10,10 @@ use skiff_testbed::{Cluster, Namespace, Options, eventually, expect_eq, items, p
 
 use super::fields::collection;
 
-/// The server has finished its work once it takes less than this CPU time in this period.
+/// The server has finished its work once it takes less than this CPU time in this period, and is mostly asleep.
 const QUIET: (f64, Duration) = (0.06, Duration::from_millis(500));
+/// How often its threads are looked at in a period.
+const SAMPLES: u32 = 5;
 /// Work that goes on for more periods is not waited for; its cost so far counts.
 const MAX_PERIODS: usize = 60;
 
@@ -72,6 +74,11 @@ impl Server {
             Ok(())
         });
         if cost.is_ok() {
+            for event in
+                tenant.events("a").iter().flatten().filter(|event| event["type"] == "Warning").take(5)
+            {
+                eprintln!("    {}: {:.160}", text(&event["reason"]), text(&event["message"]));
+            }
             meanwhile(&tenant);
         }
         for object in items(scene).iter().rev() {
@@ -131,14 +138,31 @@ impl Server {
         cpu_seconds(&self.cluster.server().host, self.cluster.server().pid())
     }
 
+    /// Whether a thread runs, or waits for a CPU or a disk. On a busy machine, little CPU time says nothing.
+    fn is_working(&self) -> bool {
+        let node = self.cluster.server();
+        let tasks = format!("/proc/{}/task", node.pid());
+        let mut stats = node
+            .host
+            .list(&tasks)
+            .into_iter()
+            .filter_map(|id| node.host.read(&format!("{tasks}/{id}/stat")).ok());
+        stats.any(|stat| stat.contains(") R ") || stat.contains(") D "))
+    }
+
     fn wait_until_quiet(&self) {
         for _ in 0..MAX_PERIODS {
             let before = self.cpu_seconds();
-            std::thread::sleep(QUIET.1);
-            if self.cpu_seconds() - before < QUIET.0 {
+            let mut working = 0;
+            for _ in 0..SAMPLES {
+                std::thread::sleep(QUIET.1 / SAMPLES);
+                working += u32::from(self.is_working());
+            }
+            if self.cpu_seconds() - before < QUIET.0 && working <= SAMPLES / 2 {
                 return;
             }
         }
+        eprintln!("  the server is still busy");
     }
 
     fn measure(&self, work: impl FnOnce() -> Result<(), String> + Send) -> Result<Cost, String> {
