@@ -74,3 +74,20 @@ impl Images {
         self.last_used.lock().insert(id.to_owned(), Instant::now());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_pulls_of_a_namespace_leave_a_place_for_another() {
+        let mut config = Config::new("n".to_owned(), Vec::new());
+        for (of_node, of_namespace) in [(3, 2), (1, 1)] {
+            config.max_parallel_image_pulls = of_node;
+            let images = Images::new(&config);
+            let start = |namespace: &str| images.permits_of(namespace, &config).try_acquire_owned().ok();
+            let slow: Vec<_> = (0..5).filter_map(|_| start("slow")).collect();
+            assert_eq!((slow.len(), start("other").is_some()), (of_namespace, true));
+        }
+    }
+}
