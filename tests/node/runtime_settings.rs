@@ -12,6 +12,11 @@ mirrors:
   cloud.test:
     endpoint: ["http://10.77.0.254:5000"]
     rewrite: {"^team/(.*)": "private/$1"}
+  tls.test:
+    endpoint: ["https://10.77.0.254:5001"]
+    rewrite: {"^team/(.*)": "$1"}
+configs:
+  10.77.0.254:5001: {tls: {insecure_skip_verify: true}}
 "#;
 
 const PROVIDERS: &str = "
@@ -72,6 +77,9 @@ fn paths_runtime_classes_credential_providers_and_shared_images_work_as_under_k3
         eventually(path, || cluster.api.get(path));
     }
     assert_eq!(ns.output_of("shared", &print_version("shared.test/app:1")), "shared");
+    // A rewrite does not make an https mirror fall back to HTTP.
+    ns.create_pod("plain", &print_version("tls.test/team/app:1"));
+    ns.wait_event("plain", "Failed", "HTTP response to HTTPS client");
 
     ns.kubectl().apply(&format!("---{ACCOUNT}"));
     ns.kubectl().ok("create clusterrolebinding audience --clusterrole=audience --group=system:nodes");
@@ -123,4 +131,15 @@ fn a_probe_that_prints_more_than_a_message_holds_still_gives_its_result() {
     ns.create_pod("box", &format!("containers: [{{readinessProbe: {probe}}}]"));
     ns.wait_event("box", "Unhealthy", "Readiness probe failed: loud");
     ns.delete_pod("box");
+}
+
+#[test]
+fn pull_secrets_beyond_the_limit_are_reported_and_the_pod_runs() {
+    let ns = scenario("many-pull-secrets");
+    let config = json!({"auths": {}, "padding": "x".repeat(300_000)}).to_string();
+    let secret =
+        json!({"type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": config}});
+    ns.create_object("Secret", "large", &secret.to_string());
+    ns.run_pod("box", "imagePullSecrets: [{name: large}]");
+    ns.wait_event("box", "FailedToRetrieveImagePullSecret", "262144 bytes");
 }

@@ -114,6 +114,10 @@ impl Config {
         self.etc_dir().join("certs.d")
     }
 
+    pub(crate) fn redirector_certificate(&self) -> PathBuf {
+        self.etc_dir().join("redirector.crt")
+    }
+
     /// The files that define block I/O and RDT classes, where they exist. Blocks.
     pub(crate) fn class_configs(&self) -> [Option<PathBuf>; 2] {
         ["blockio_config.yaml", "rdt_config.yaml"]

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::redirector::{Redirector, Route, Routes};
 use super::{DOCKER_HUB, DOCKER_HUB_HOST, Registries, RegistriesError, Tls, WILDCARD, rewrite, spegel};
-use crate::files::{self, quoted};
+use crate::files::{self, quoted, quoted_path};
 use crate::{Config, Error};
 
 /// By this a file is known as ours; the user's own are never removed.
@@ -32,9 +32,10 @@ pub(crate) fn write_hosts(
     let dir = config.hosts_dir();
     let (mut wanted, routes) = render(registries, config, NO_REDIRECTOR.into());
     if !routes.is_empty() {
-        let address =
-            redirector.address().map_err(Error::io("open a loopback port for", &config.private_registry))?;
-        wanted = render(registries, config, address).0;
+        let listener =
+            redirector.listen().map_err(Error::io("open a loopback port for", &config.private_registry))?;
+        files::replace(&config.redirector_certificate(), &listener.certificate)?;
+        wanted = render(registries, config, listener.address).0;
     }
     redirector.set_routes(routes);
     for (folder, text) in &wanted {
@@ -65,13 +66,16 @@ pub(super) fn render(
         let mirrors = mirrors_of(registries, name, config, |key, route| {
             // The same after a reload, for the pulls that are under way.
             let id = format!("{:.16x}", Sha256::digest(format!("{name} {key}")));
-            let url = format!("http://{redirector}/{id}");
+            let url = format!("https://{redirector}/{id}");
             routes.insert(id, route);
             url
         });
         let own = tls_of(registries, if name == DOCKER_HUB { DOCKER_HUB_HOST } else { name });
         let dir = if name == WILDCARD { "_default" } else { name };
-        files.insert(dir.to_owned(), render_one(&mirrors, &own, config.disable_default_registry_endpoint));
+        files.insert(
+            dir.to_owned(),
+            render_one(&mirrors, &render_tls(&own, None), config.disable_default_registry_endpoint),
+        );
     }
     (files, routes)
 }
@@ -87,28 +91,29 @@ fn mirrors_of(
         let path = if overrides_path { "override_path = true\n" } else { "" };
         format!("capabilities = [\"pull\", \"resolve\"]\n{path}{tls}")
     };
+    let redirected = |tls: &Tls| settings(true, &render_tls(tls, Some(&config.redirector_certificate())));
     let mut mirrors = Vec::new();
     let Some(mirror) = registries.mirrors.get(name).or_else(|| registries.mirrors.get(WILDCARD)) else {
         return mirrors;
     };
     if config.embedded_registry && spegel::is_shared(name) {
-        mirrors.push((redirect("", Route::EmbeddedRegistry), settings(true, "")));
+        mirrors.push((redirect("", Route::EmbeddedRegistry), redirected(&Tls::default())));
     }
     let prefix = rewrite::as_prefix(&mirror.rules);
     for endpoint in &mirror.endpoints {
         let (tls, endpoint) = (tls_of(registries, &endpoint.host), endpoint.clone().with_prefix(prefix));
         let url = endpoint.to_string();
         mirrors.push(match mirror.rules.is_empty() || prefix.is_some() {
-            true => (url, settings(endpoint.overrides_path(), &tls)),
-            false => (redirect(&url, Route::Rewrite(endpoint, mirror.rules.clone())), settings(true, &tls)),
+            true => (url, settings(endpoint.overrides_path(), &render_tls(&tls, None))),
+            false => (redirect(&url, Route::Rewrite(endpoint, mirror.rules.clone())), redirected(&tls)),
         });
     }
     mirrors
 }
 
-fn tls_of(registries: &Registries, host: &str) -> String {
+fn tls_of(registries: &Registries, host: &str) -> Tls {
     let alias = if host == DOCKER_HUB_HOST { DOCKER_HUB } else { host };
-    [host, alias, WILDCARD].iter().find_map(|key| registries.tls.get(*key)).map(tls).unwrap_or_default()
+    [host, alias, WILDCARD].iter().find_map(|key| registries.tls.get(*key)).cloned().unwrap_or_default()
 }
 
 fn render_one(mut mirrors: &[(String, String)], own_tls: &str, disable_default_endpoint: bool) -> String {
@@ -131,11 +136,13 @@ fn render_one(mut mirrors: &[(String, String)], own_tls: &str, disable_default_e
     text
 }
 
-fn tls(tls: &Tls) -> String {
-    let mut text = String::new();
-    if let Some(ca) = &tls.ca_file {
-        text += &format!("ca = {}\n", quoted(ca));
-    }
+/// containerd trusts the CAs in addition to the system's.
+fn render_tls(tls: &Tls, extra_ca: Option<&Path>) -> String {
+    let mut text = match (tls.ca_file.as_deref().map(quoted), extra_ca.map(quoted_path)) {
+        (Some(own), Some(extra)) => format!("ca = [{own}, {extra}]\n"),
+        (Some(ca), None) | (None, Some(ca)) => format!("ca = {ca}\n"),
+        (None, None) => String::new(),
+    };
     match (&tls.cert_file, &tls.key_file) {
         (Some(cert), Some(key)) => text += &format!("client = [[{}, {}]]\n", quoted(cert), quoted(key)),
         (Some(both), None) => text += &format!("client = {}\n", quoted(both)),

@@ -3,6 +3,9 @@
 //!
 //! containerd follows a redirect with the TLS settings of the entry and the credentials of the new host, so neither
 //! images nor secrets pass through here. The port is opened only once a route needs it.
+//!
+//! It serves TLS, since containerd lets an `http` entry with TLS settings fall back to plain HTTP, also for the
+//! redirect's target.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -17,11 +20,14 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use rcgen::{CertificateParams, KeyPair};
 use skiff_cri::Cri;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::{ServerConfig, crypto};
 use tracing::warn;
 
 use super::endpoint::Endpoint;
@@ -42,21 +48,55 @@ pub(super) enum Route {
 /// By the first segment of the path.
 pub(super) type Routes = BTreeMap<String, Route>;
 
+/// The open port. Its key is in memory alone.
+#[derive(Debug)]
+pub(super) struct Listener {
+    pub(super) address: SocketAddr,
+    /// Self-signed, as PEM.
+    pub(super) certificate: String,
+    socket: std::net::TcpListener,
+    tls: Arc<ServerConfig>,
+}
+
+impl Listener {
+    fn bind() -> io::Result<Listener> {
+        let mut params =
+            CertificateParams::new([Ipv4Addr::LOCALHOST.to_string()]).map_err(io::Error::other)?;
+        // Valid whatever the clock says.
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
+        let key = KeyPair::generate().map_err(io::Error::other)?;
+        let certificate = params.self_signed(&key).map_err(io::Error::other)?;
+        let tls = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| {
+                builder.with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key.into())
+            })
+            .map_err(io::Error::other)?;
+        let socket = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        socket.set_nonblocking(true)?;
+        Ok(Listener {
+            address: socket.local_addr()?,
+            certificate: certificate.pem(),
+            socket,
+            tls: Arc::new(tls),
+        })
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Redirector {
-    listener: OnceLock<std::net::TcpListener>,
+    listener: OnceLock<Listener>,
     routes: watch::Sender<Routes>,
 }
 
 impl Redirector {
     /// Opens the port, unless it is open.
-    pub(super) fn address(&self) -> io::Result<SocketAddr> {
+    pub(super) fn listen(&self) -> io::Result<&Listener> {
         if let Some(listener) = self.listener.get() {
-            return listener.local_addr();
+            return Ok(listener);
         }
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        listener.set_nonblocking(true)?;
-        self.listener.get_or_init(|| listener).local_addr()
+        let listener = Listener::bind()?;
+        Ok(self.listener.get_or_init(|| listener))
     }
 
     pub(super) fn set_routes(&self, routes: Routes) {
@@ -75,19 +115,19 @@ impl Redirector {
     }
 
     async fn accept(self: &Arc<Self>, cri: &Cri, connections: &mut JoinSet<()>) -> io::Result<Infallible> {
-        let listener = self.listener.get().ok_or(io::ErrorKind::NotConnected)?;
-        let listener = TcpListener::from_std(listener.try_clone()?)?;
+        let Listener { socket, tls, .. } = self.listener.get().ok_or(io::ErrorKind::NotConnected)?;
+        let listener = TcpListener::from_std(socket.try_clone()?)?;
         loop {
             let (stream, _) = listener.accept().await?;
             while connections.try_join_next().is_some() {}
             if connections.len() >= MAX_CONNECTIONS {
                 connections.join_next().await;
             }
-            connections.spawn(self.clone().serve(stream, cri.clone()));
+            connections.spawn(self.clone().serve(stream, tls.clone().into(), cri.clone()));
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, cri: Cri) {
+    async fn serve(self: Arc<Self>, stream: TcpStream, tls: TlsAcceptor, cri: Cri) {
         let respond = move |request: Request<Incoming>| {
             let (this, cri, uri) = (self.clone(), cri.clone(), request.uri().clone());
             async move {
@@ -102,8 +142,10 @@ impl Redirector {
         };
         let mut builder = http1::Builder::new();
         builder.keep_alive(false).max_buf_size(MAX_REQUEST);
-        // For an entry with TLS settings containerd first tries a handshake, and takes the 400 as a sign of HTTP.
-        let _ = timeout(TIMEOUT, builder.serve_connection(TokioIo::new(stream), service_fn(respond))).await;
+        let deadline = Instant::now() + TIMEOUT;
+        let Ok(Ok(stream)) = timeout_at(deadline, tls.accept(stream)).await else { return };
+        let _ =
+            timeout_at(deadline, builder.serve_connection(TokioIo::new(stream), service_fn(respond))).await;
     }
 
     /// Where `/ROUTE/NAME/{manifests,blobs,referrers}/REFERENCE` is.
