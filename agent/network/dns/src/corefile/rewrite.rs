@@ -7,7 +7,7 @@ use super::syntax::Directive;
 use crate::custom::{Cause, invalid, unsupported};
 use crate::name::MAX_NAME;
 
-/// Rules see names with their final dot.
+/// Rules see names with their final dot. Their own words get one too, so a prefix or substring ends with a label.
 pub(super) struct Rewrite {
     from: Matcher,
     to: String,
@@ -43,18 +43,18 @@ impl Rewrite {
         if to.len() > MAX_NAME {
             return Err(invalid(to, "a DNS name"));
         }
-        let (from, to) = match &*kind.to_ascii_lowercase() {
-            "exact" => (Matcher::Exact(qualified(from)), qualified(to)),
-            "suffix" => (Matcher::Suffix(qualified(from)), qualified(to)),
-            "prefix" => (Matcher::Prefix(from.to_ascii_lowercase()), to.to_ascii_lowercase()),
-            "substring" => (Matcher::Substring(from.to_ascii_lowercase()), to.to_ascii_lowercase()),
-            "regex" => (Matcher::Regex(parser.regex(from)?), qualified(to)),
+        let from = match &*kind.to_ascii_lowercase() {
+            "exact" => Matcher::Exact(qualified(from)),
+            "suffix" => Matcher::Suffix(qualified(from)),
+            "prefix" => Matcher::Prefix(qualified(from)),
+            "substring" => Matcher::Substring(qualified(from)),
+            "regex" => Matcher::Regex(parser.regex(from)?),
             _ => return Err(invalid(kind, "one of exact, prefix, suffix, substring and regex")),
         };
         if !matches!(answer, [] | ["answer", "auto"] | ["answer", "name", _, _]) {
             parser.report(parser.key, line.line, unsupported(answer));
         }
-        Ok(Rewrite { from, to, continues })
+        Ok(Rewrite { from, to: qualified(to), continues })
     }
 
     fn apply(&self, name: &str) -> Option<String> {

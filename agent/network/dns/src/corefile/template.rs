@@ -153,6 +153,8 @@ impl Values<'_> {
                 Piece::Zone => text.extend([self.zone, "."]),
                 Piece::Type => text.push_str(&self.kind.to_string()),
                 Piece::Group(name) => text.extend(matched(groups.and_then(|groups| groups.name(name)))),
+                // Without a `match`, the whole name matches.
+                Piece::Match(0) if groups.is_none() => text.push_str(self.name),
                 Piece::Match(index) => text.extend(matched(groups.and_then(|groups| groups.get(*index)))),
             }
         }

@@ -9,7 +9,7 @@ const NONE: [&str; 0] = [];
 const OVERRIDE: &str = r#"
 rewrite name Git.Example.test web.shop.svc.cluster.local # a comment
 rewrite name suffix .dev.test .shop.svc.cluster.local answer auto
-rewrite continue name prefix old- new-
+rewrite continue name prefix old new-web
 rewrite name substring new-web.test web.shop.svc.cluster.local
 rewrite stop {
     name regex ^(\w+)-(.*)\.re\.test\.$ {1}.{2}.svc.cluster.local
@@ -25,6 +25,9 @@ template IN A ip.test {
 }
 template IN ANY alias.test {
     answer "{{.Name}} CNAME web.shop.svc.cluster.local"
+}
+template IN A whole.test {
+    answer "{{ index .Match 0 }} A 192.0.2.10"
 }
 template ANY ANY ads.test {
     rcode NXDOMAIN
@@ -83,7 +86,7 @@ async fn the_plugins_answer_as_in_coredns_also_from_files_saved_on_windows() {
     let windows = DATA.map(|(key, text)| (key, format!("\u{feff}{}", text.replace('\n', " \r\n"))));
     for data in [DATA, windows.each_ref().map(|(key, text)| (*key, text.as_str()))] {
         assert_eq!(dns.corefile(&data), NONE);
-        let names = ["git.example", "web.dev", "old-web", "web-shop.re", "web.self", "web.shop.svc.second"];
+        let names = ["git.example", "web.dev", "old", "web-shop.re", "web.self", "web.shop.svc.second"];
         for name in names.map(|name| format!("{name}.test")) {
             let response = dns.response(&name, A).await;
             assert_eq!(summary(&response), "10.43.0.7", "{name}");
@@ -92,6 +95,8 @@ async fn the_plugins_answer_as_in_coredns_also_from_files_saved_on_windows() {
         dns.expect(&[
             ("web.shop.svc.cluster.local", A, "10.43.0.7"),
             ("none.dev.test", A, "NXDOMAIN"),
+            ("new-web.testing", A, "192.0.2.1"),
+            ("a.whole.test", A, "192.0.2.10"),
             ("a.v4.test", AAAA, "NODATA"),
             ("a.v4.test", A, "192.0.2.1"),
             ("ip-2-77.ip.test", A, "192.0.2.77"),
