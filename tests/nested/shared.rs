@@ -95,6 +95,17 @@ fn a_pod_has_the_inner_clusters_config_and_identity(guest: &Guest<'_>) {
                   nc -w 3 $KUBERNETES_SERVICE_HOST $KUBERNETES_SERVICE_PORT </dev/null";
     let addresses = exec(kubectl, "reader", script).unwrap();
     assert_eq!(addresses.split_whitespace().filter(|word| *word == text(&api)).count(), 2, "{addresses}");
+
+    let metadata = json!({"name": "coredns-custom", "namespace": "kube-system"});
+    let data = json!({"a.override": "rewrite name api.test kubernetes.default.svc.cluster.local"});
+    let custom = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
+    let mut session = kubectl.start("create --namespace=kube-system -f -", None);
+    session.feed(custom.to_string().into());
+    session.finish().ok();
+    eventually("coredns-custom is in force", || {
+        let answer = exec(kubectl, "reader", "nslookup -type=a api.test.")?;
+        require(answer.split_whitespace().any(|word| word == text(&api)), &answer)
+    });
 }
 
 /// Applies the claim `data`, and lets a pod add a line to a file on it; returns the file.

@@ -208,13 +208,24 @@ pub async fn serve(
     config: Config,
     sources: Sources,
     recorder: &Recorder,
+    sockets: (tokio::net::UdpSocket, tokio::net::TcpListener),
+) -> Result<Infallible, InvalidDomain> {
+    serve_with(config, sources, None, recorder, sockets).await
+}
+
+/// As [`serve`], and reads CoreDNS's ConfigMaps.
+pub async fn serve_with(
+    config: Config,
+    sources: Sources,
+    coredns: Option<CoreDnsSources>,
+    recorder: &Recorder,
     (udp, tcp): (tokio::net::UdpSocket, tokio::net::TcpListener),
 ) -> Result<Infallible, InvalidDomain> {
     let resolver = Arc::new(Resolver::new(config)?);
     sync::restore(&resolver).await;
     let server = server::Server::new(resolver.clone());
     tokio::select! {
-        never = sync::follow(&resolver, sources, None, recorder) => Ok(never),
+        never = sync::follow(&resolver, sources, coredns, recorder) => Ok(never),
         never = resolv_conf::follow(&resolver) => Ok(never),
         never = server.clone().serve_udp(udp) => Ok(never),
         never = server.serve_tcp(tcp) => Ok(never),

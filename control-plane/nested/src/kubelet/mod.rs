@@ -201,14 +201,16 @@ async fn serve_dns(
     config.service_cidrs = settings.service_cidr.split(',').filter_map(|cidr| cidr.parse().ok()).collect();
     // Its NetworkPolicy says who may ask.
     config.cluster_cidrs = vec![ipnet::Ipv4Net::default().into(), ipnet::Ipv6Net::default().into()];
-    let config_map = Api::namespaced(inner, skiff_dns::CONFIG_MAP_NAMESPACE);
+    let watch =
+        |name: &str| subscribe(Api::namespaced(inner, skiff_dns::CONFIG_MAP_NAMESPACE), Selector::name(name));
     let sources = skiff_dns::Sources {
         services: services.subscribe(),
         endpoint_slices: subscribe(Api::all(inner), Selector::default()),
         nodes: subscribe(Api::all(inner), Selector::default()),
-        config_map: subscribe(config_map, Selector::name(skiff_dns::CONFIG_MAP)),
+        config_map: watch(skiff_dns::CONFIG_MAP),
     };
-    Ok(skiff_dns::serve(config, sources, &context.recorder, sockets).await?)
+    let coredns = skiff_dns::CoreDnsSources::new(watch);
+    Ok(skiff_dns::serve_with(config, sources, Some(coredns), &context.recorder, sockets).await?)
 }
 
 /// Why an object of the inner cluster gets no copy. Its user reads it in an event.
