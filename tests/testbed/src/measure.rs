@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::Host;
+use crate::{Host, Node};
 
 /// The memory of a process.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -49,6 +49,14 @@ pub fn try_memory(host: &Host, pid: u32) -> Option<Memory> {
         Some(line.trim_end_matches("kB").trim().parse::<f64>().expect("a size") / 1024.0)
     };
     Some(Memory { rss_mib: mib("VmRSS:")?, anonymous_mib: mib("RssAnon:")? })
+}
+
+/// The memory of Skiff on a node, with the anonymous memory of its DNS process, which shares the binary's pages.
+pub fn node_memory(node: &Node) -> Memory {
+    let own = memory(&node.host, node.pid());
+    let dns = node.host.processes().into_iter().filter(|process| process.program() == "skiff-dns");
+    let dns: f64 = dns.filter_map(|process| Some(try_memory(&node.host, process.pid)?.anonymous_mib)).sum();
+    Memory { rss_mib: own.rss_mib + dns, anonymous_mib: own.anonymous_mib + dns }
 }
 
 /// User and system time of a process, with the children that it has waited for.

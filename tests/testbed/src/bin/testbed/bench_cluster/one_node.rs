@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use skiff_testbed::measure::{cpu_seconds, memory};
+use skiff_testbed::measure::{cpu_seconds, node_memory};
 use skiff_testbed::{Cluster, Options, eventually, expect_eq, tour};
 
 use super::{Flags, KUBECONFIG, bench};
@@ -33,7 +33,7 @@ pub(super) fn measure(flags: &Flags) -> OneNode {
     let (begin, before, mut idle_mib) = (Instant::now(), cpu_seconds(host, pid), 0.0_f64);
     while begin.elapsed() < flags.idle() {
         std::thread::sleep(Duration::from_secs(1));
-        idle_mib = idle_mib.max(memory(host, pid).rss_mib);
+        idle_mib = idle_mib.max(node_memory(cluster.server()).rss_mib);
     }
     let idle_cpu_percent = (cpu_seconds(host, pid) - before) / begin.elapsed().as_secs_f64() * 100.0;
 

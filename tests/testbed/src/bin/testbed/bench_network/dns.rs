@@ -9,22 +9,26 @@ use skiff_testbed::{Netns, eventually, require};
 
 /// Queries in flight.
 const WINDOW: usize = 64;
-/// After this long without an answer, those in flight count as failed.
+/// After this long without an answer, the window is filled again.
 const TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the last answers may take; a resolver's default.
+const LAST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The answer count in a message's header.
 const ANSWERS: std::ops::Range<usize> = 6..8;
 
 pub(super) struct Rate {
     pub(super) answers_per_second: f64,
+    pub(super) sent: usize,
+    /// Those with a wrong answer, or none.
     pub(super) failed: usize,
 }
 
-/// Asks for the names in turn. Each query's id is the index of its name.
+/// Asks for the names in turn, without retries, while `during` runs. Each query's id is the index of its name.
 pub(super) fn rate(
     netns: &Netns,
     server: SocketAddr,
     names: &[(String, Ipv4Addr)],
-    duration: Duration,
+    during: impl FnOnce() + Send,
 ) -> Rate {
     let socket = netns.inside(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))).expect("a socket");
     socket.connect(server).and_then(|()| socket.set_read_timeout(Some(TIMEOUT))).expect("a route");
@@ -49,17 +53,26 @@ pub(super) fn rate(
     });
 
     let (begin, mut queries) = (Instant::now(), queries.iter().cycle());
-    let (mut in_flight, mut answered, mut failed) = (0, 0_u32, 0);
-    while begin.elapsed() < duration {
-        for query in queries.by_ref().take(WINDOW - in_flight) {
-            socket.send(query).expect("the server listens");
+    let (mut in_flight, mut sent, mut answered) = (0, 0_usize, 0_usize);
+    std::thread::scope(|scope| {
+        let during = scope.spawn(during);
+        while !during.is_finished() {
+            for query in queries.by_ref().take(WINDOW - in_flight) {
+                // One that is refused gets no answer, and so counts as failed.
+                let _ = socket.send(query);
+                sent += 1;
+            }
+            let answer = receive();
+            in_flight = if answer.is_ok() { WINDOW - 1 } else { 0 };
+            answered += usize::from(answer.unwrap_or(false));
         }
-        in_flight = WINDOW - 1;
-        match receive() {
-            Ok(true) => answered += 1,
-            Ok(false) => failed += 1,
-            Err(_) => (in_flight, failed) = (0, failed + WINDOW),
-        }
+    });
+    let answers_per_second = answered as f64 / begin.elapsed().as_secs_f64();
+    socket.set_read_timeout(Some(LAST_TIMEOUT)).expect("a socket");
+    while answered < sent
+        && let Ok(is_right) = receive()
+    {
+        answered += usize::from(is_right);
     }
-    Rate { answers_per_second: f64::from(answered) / begin.elapsed().as_secs_f64(), failed }
+    Rate { answers_per_second, sent, failed: sent.saturating_sub(answered) }
 }

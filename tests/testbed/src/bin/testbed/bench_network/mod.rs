@@ -10,13 +10,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use skiff_testbed::measure::{Latency, Memory, memory};
-use skiff_testbed::{Cluster, Options};
+use skiff_testbed::measure::{Latency, Memory, memory, node_memory};
+use skiff_testbed::{Cluster, Node, Options, eventually, require};
 
 use services::Services;
 
 /// How long the agent idles before its memory is read.
 const IDLE: Duration = Duration::from_secs(20);
+/// How long queries go on after a restart, while the agent lists the Services and writes its rules.
+const SETTLE: Duration = Duration::from_secs(4);
+/// How the agent is ended under DNS queries.
+const RESTARTS: [&str; 4] = ["TERM", "KILL", "TERM", "KILL"];
 
 /// Measures the service proxy and DNS. Needs root and the programs of scripts/runtime.sh.
 #[derive(Debug, Parser)]
@@ -50,8 +54,25 @@ struct Figures {
     memory: Vec<Memory>,
 }
 
+/// Takes the steps of an upgrade, in which the DNS process is replaced.
+fn restart(node: &Node, signal: &str) {
+    let dns_processes = || -> Vec<u32> {
+        let processes = node.host.processes().into_iter();
+        processes.filter(|process| process.program() == "skiff-dns").map(|process| process.pid).collect()
+    };
+    let former = dns_processes();
+    node.end(signal);
+    node.start();
+    eventually("a new DNS process is alone", || {
+        let now = dns_processes();
+        require(now.len() == 1 && now != former, format_args!("{now:?}"))
+    });
+    std::thread::sleep(SETTLE);
+}
+
 pub(super) fn run(flags: Flags) {
-    let dns_time = Duration::from_secs(flags.dns_seconds);
+    let dns_time = || std::thread::sleep(Duration::from_secs(flags.dns_seconds));
+    let cluster_dns = SocketAddr::from(([10, 43, 0, 10], 53));
     let cluster =
         Cluster::start(&flags.skiff, Options { agents: 1, agentless_servers: true, ..Options::default() });
     let (node, host) = (cluster.worker(), &cluster.worker().host);
@@ -61,7 +82,7 @@ pub(super) fn run(flags: Flags) {
     let namespace = cluster.namespace("bench");
     namespace.run_pod("idle", "{}");
     std::thread::sleep(IDLE);
-    let idle = memory(host, node.pid());
+    let idle = node_memory(node);
     namespace.delete_pod("idle");
 
     node.end("TERM");
@@ -74,9 +95,15 @@ pub(super) fn run(flags: Flags) {
     let skiff = Figures {
         load,
         change: services.time_changes(flags.changes),
-        dns: dns::rate(&netns, SocketAddr::from(([10, 43, 0, 10], 53)), &names, dns_time),
-        memory: vec![memory(host, node.pid())],
+        dns: dns::rate(&netns, cluster_dns, &names, dns_time),
+        memory: vec![node_memory(node)],
     };
+    eprintln!("skiff: DNS across restarts");
+    let restarts = dns::rate(&netns, cluster_dns, &names, || {
+        for signal in RESTARTS {
+            restart(node, signal);
+        }
+    });
     node.end("TERM");
 
     eprintln!("kube-proxy: load, endpoint changes; CoreDNS");
@@ -97,6 +124,8 @@ pub(super) fn run(flags: Flags) {
     row("endpoint change in force: p90, ms", 0, |of| of.change.p90_ms);
     row("DNS answers a second", 0, |of| of.dns.answers_per_second);
     row("DNS queries without the right answer", 0, |of| of.dns.failed as f64);
+    let (count, dns::Rate { failed, sent, .. }) = (RESTARTS.len(), restarts);
+    println!("| the same across {count} restarts | {failed} of {sent} | |");
     row("RSS then, MiB", 1, |of| of.memory.iter().map(|memory| memory.rss_mib).sum());
     row("of that anonymous, MiB", 1, |of| of.memory.iter().map(|memory| memory.anonymous_mib).sum());
     println!("| idle with one pod: RSS, MiB | {:.1} | |", idle.rss_mib);
