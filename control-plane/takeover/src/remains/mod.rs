@@ -20,10 +20,9 @@ use crate::manifests::{self, are_equal};
 const DATASTORE: [&str; 4] =
     ["server/db/etcd", "server/db/state.db", "server/db/state.db-wal", "server/db/state.db-shm"];
 /// What else K3s writes in its data directory. `server/token` stays, since K3s's snapshots need it.
-const GENERATED: [&str; 16] = [
+const GENERATED: [&str; 15] = [
     "agent/containerd",
     "agent/etc/cni/net.d/10-flannel.conflist",
-    "agent/etc/containerd/config.toml",
     "agent/etc/crictl.yaml",
     "agent/etc/flannel",
     "agent/etc/k3s-agent-load-balancer.json",
@@ -235,7 +234,10 @@ impl Search<'_> {
                 } else if !target.starts_with(resolved(&self.k3s.skiff_dir)) {
                     self.found.kept.push((path, Kept::Symlink));
                 }
-            } else if is_generated(&name) || self.is_copied(&name) {
+            } else if is_generated(&name)
+                || manifests::is_rendered(&self.root, &name)
+                || self.is_copied(&name)
+            {
                 self.remove(path);
             } else if is_searched && path.is_dir() {
                 self.visit(&name)?;

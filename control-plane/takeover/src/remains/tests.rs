@@ -33,6 +33,7 @@ fn only_what_k3s_wrote_and_nothing_uses_is_removed() {
         "k3s.service",
         "k3s.service.env",
         "k3s/agent/client-kubelet.key",
+        "k3s/agent/etc/containerd/config.toml",
         "k3s/server/db/state.db",
         "k3s/server/manifests/ccm.yaml",
         "k3s/server/manifests/copied.yaml",
@@ -40,6 +41,7 @@ fn only_what_k3s_wrote_and_nothing_uses_is_removed() {
     let staying = [
         "disk/layer",
         "etc/config.yaml",
+        "k3s/agent/etc/containerd/certs.d/own.example/hosts.toml",
         "k3s/agent/images/shared.tar",
         "k3s/server/cred/named.json",
         "k3s/server/db/snapshots/one",
