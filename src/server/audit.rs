@@ -46,12 +46,20 @@ impl AuditArgs {
         Ok(true)
     }
 
-    /// The configured log; warns if only one of path and policy is set.
+    /// The configured log; warns of the flags that have no effect without it.
     pub(super) fn log(self, warnings: &mut Vec<String>) -> Option<AuditLog> {
         if self.path.is_empty() != self.policy.is_empty() {
             warnings.push(
                 "audit logging is disabled: it requires both audit-log-path and audit-policy-file".to_owned(),
             );
+        }
+        for (name, value) in [("maxage", self.days), ("maxbackup", self.backups), ("maxsize", self.megabytes)]
+        {
+            if value != 0 && self.path.is_empty() {
+                warnings.push(format!(
+                    "--kube-apiserver-arg audit-log-{name} has no effect without audit-log-path"
+                ));
+            }
         }
         let rotation = Rotation::new(self.megabytes, self.days, self.backups);
         (!self.path.is_empty() && !self.policy.is_empty()).then(|| AuditLog {
@@ -115,6 +123,10 @@ mod tests {
         assert!(
             warnings[0].contains("event-ttl") && warnings[1].contains("audit-policy-file"),
             "{warnings:?}"
+        );
+        assert_eq!(
+            read(&["audit-log-maxsize=100"]).1,
+            ["--kube-apiserver-arg audit-log-maxsize has no effect without audit-log-path"]
         );
         assert!(
             read(&["audit-log-maxage=x"]).0.unwrap_err().contains("audit-log-maxage: \"x\" is not a number")
