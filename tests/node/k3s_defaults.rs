@@ -1,6 +1,6 @@
 //! The settings that K3s gives its components, against a server that was started without any.
 //!
-//! K3s: `pkg/daemons/control/server.go`, `pkg/daemons/agent`, `pkg/agent/templates` and `pkg/agent/flannel`.
+//! K3s: `pkg/daemons/control/server.go`, `pkg/daemons/agent` and `pkg/agent/{flannel,syssetup,templates}`.
 
 use serde_json::Value;
 use skiff_testbed::{Host, Lab, eventually, expect_eq, yaml};
@@ -63,12 +63,16 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("anonymous-auth of the kubelet", "401", "status https://127.0.0.1:10250/pods"),
     ("healthz-bind-address of the kubelet", "200 000", "status http://127.0.0.1:10248/healthz; echo; status http://10.77.0.1:10248/healthz"),
     ("cloud-provider", "k3s://NODE k3s", r"get '{.spec.providerID} {.metadata.labels.node\.kubernetes\.io/instance-type}' node $node | sed s/$node/NODE/"),
+    ("hostname-override, node-ip", "10.77.0.1 NODE", "get '{.status.addresses[*].address}' node $node | sed s/$node/NODE/"),
     // kube-proxy
     ("healthz-bind-address", "200 000", "status http://127.0.0.1:10256/healthz; echo; status http://10.77.0.1:10256/healthz"),
     ("iptables-localhost-nodeports", "1", "cat /proc/sys/net/ipv4/conf/all/route_localnet"),
     ("conntrack-tcp-timeout-*", "86400 3600", "cd /proc/sys/net/netfilter; cat *_tcp_timeout_established *_tcp_timeout_close_wait"),
     ("forwarding", "1 1", "cd /proc/sys/net/ipv4/conf; cat all/forwarding default/forwarding"),
+    ("bridge-nf-call-iptables", "1", "cat /proc/sys/net/bridge/bridge-nf-call-iptables"),
     // containerd
+    // Version 2 of the configuration has no such key; `image_pull_with_sync_fs` implies it.
+    ("use_local_image_pull", "local image pull", "grep -om1 'local image pull' agent/containerd/containerd.log"),
     ("address", "socket", "stat -Lc %F /run/k3s/containerd/containerd.sock"),
     // Flannel
     ("Backend", "vxlan id 1 dstport 8472", "ip -d link show flannel.1 | grep -oE '(vxlan id|dstport) [0-9]+'"),
@@ -84,6 +88,7 @@ const DOCUMENTS: &[(&str, &str)] = &[
             allowedUnsafeSysctls: [net.ipv4.ip_forward, net.ipv6.conf.all.forwarding],
             authentication: {anonymous: {enabled: false}, webhook: {enabled: true}},
             authorization: {mode: Webhook},
+            cgroupDriver: cgroupfs,
             clusterDNS: [10.43.0.10],
             clusterDomain: cluster.local,
             evictionHard: {imagefs.available: 5%, nodefs.available: 5%, memory.available: null, nodefs.inodesFree: null},
@@ -110,6 +115,7 @@ const DOCUMENTS: &[(&str, &str)] = &[
 
 /// Lines of the configuration as containerd reads it.
 const CONTAINERD: &[&str] = &[
+    "SystemdCgroup = false",
     "default_runtime_name = 'runc'",
     "device_ownership_from_security_context = false",
     "disable_snapshot_annotations = true",
@@ -143,6 +149,8 @@ fn a_server_without_settings_has_the_defaults_of_k3s() {
     // A `Node` of the testbed has eviction thresholds of its own.
     let lab = Lab::start();
     let host = lab.host(1, None);
+    // A new network namespace has it on.
+    host.script("echo 0 >/proc/sys/net/bridge/bridge-nf-call-iptables");
     let cgroup = format!("--kubelet-arg=cgroup-root={}", host.cgroup_root());
     host.daemon("skiff", &[crate::SKIFF, "server", "--disable=traefik", &cgroup]);
     eventually("the node is Ready", || {
