@@ -229,6 +229,10 @@ async fn record(
     while let Some(chunk) = response.chunk().await? {
         let at = Instant::now();
         pending.extend_from_slice(&chunk);
+        // Searching a large event from its start for each chunk would be quadratic.
+        if !chunk.contains(&b'\n') {
+            continue;
+        }
         while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = pending.drain(..=end).collect();
             let mut event: Value = serde_json::from_slice(&line).expect("a watch event");
