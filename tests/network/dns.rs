@@ -30,18 +30,22 @@ pub(crate) fn exchange(
     query: &[u8],
     timeout: Duration,
 ) -> std::io::Result<Vec<u8>> {
-    let mut packet = vec![0; 512];
     if matches!(protocol, Protocol::Udp) {
+        let mut packet = vec![0; 512];
         let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
         socket.set_read_timeout(Some(timeout))?;
         socket.connect(server)?;
         socket.send(query)?;
         return socket.recv(&mut packet).map(|length| packet[..length].to_vec());
     }
-    let mut stream = TcpStream::connect_timeout(&server, timeout)?;
+    exchange_on(&TcpStream::connect_timeout(&server, timeout)?, query, timeout)
+}
+
+fn exchange_on(mut stream: &TcpStream, query: &[u8], timeout: Duration) -> std::io::Result<Vec<u8>> {
+    let mut packet = vec![0; 2];
     stream.set_read_timeout(Some(timeout))?;
     stream.write_all(&[&(query.len() as u16).to_be_bytes(), query].concat())?;
-    stream.read_exact(&mut packet[..2])?;
+    stream.read_exact(&mut packet)?;
     packet.resize(u16::from_be_bytes([packet[0], packet[1]]).into(), 0);
     stream.read_exact(&mut packet).map(|()| packet)
 }
@@ -228,6 +232,10 @@ fn no_query_is_lost_while_the_only_node_is_stopped_killed_or_restarted() {
         eventually("queries go on", || require(rounds.load(Ordering::SeqCst) > before + 5, "too few"));
     };
     let mut process = wait_replaced(node, 0);
+    // A caching resolver keeps one connection.
+    let held = pod.inside(|| TcpStream::connect((DNS[0], 53))).unwrap();
+    let question = Query::query(Name::from_ascii(&name).unwrap(), A);
+    let query = Message::query().add_query(question).to_vec().unwrap();
     std::thread::scope(|scope| {
         let faults = scope.spawn(|| {
             for signal in ["KILL", "TERM"] {
@@ -245,11 +253,13 @@ fn no_query_is_lost_while_the_only_node_is_stopped_killed_or_restarted() {
                 [(&*name, A, &*address), (&uncached, A, "192.0.2.1"), ("no.cluster.local", A, "NXDomain")]
             {
                 check(&pod, case, TIMEOUT).unwrap();
+                let response = Message::from_vec(&exchange_on(&held, &query, TIMEOUT).unwrap()).unwrap();
+                assert_eq!(response.answers[0].data.to_string(), address);
             }
             std::thread::sleep(Duration::from_millis(5));
         }
     });
-    println!("{} queries", 12 * rounds.into_inner());
+    println!("{} queries", 15 * rounds.into_inner());
 
     node.host.end(process, "KILL");
     check(&pod, (&name, A, &address), TIMEOUT).unwrap();

@@ -4,12 +4,16 @@ use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
+use parking_lot::Mutex;
+use tokio::net::tcp::ReadHalf;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -33,13 +37,16 @@ pub(crate) const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_PIPELINED: usize = 16;
 /// The pause after an error of a listening socket, as when file descriptors run out.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
-const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct Server {
     resolver: Arc<Resolver>,
     forwards: Arc<Limit>,
     connections: Arc<Limit>,
     warnings: Throttle,
+    draining: watch::Sender<bool>,
+    /// Connections that a drain has stopped between two queries.
+    released: Mutex<Vec<TcpStream>>,
 }
 
 enum Admitted {
@@ -54,6 +61,8 @@ impl Server {
             forwards: Limit::new(MAX_FORWARDS, MAX_FORWARDS_PER_CLIENT, GUARANTEED_FORWARDS),
             connections: Limit::new(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT, GUARANTEED_CONNECTIONS),
             warnings: Throttle::default(),
+            draining: watch::Sender::new(false),
+            released: Mutex::default(),
         })
     }
 
@@ -71,11 +80,16 @@ impl Server {
         }
     }
 
-    /// Waits for forwarded queries and open connections, at most for as long as a connection may be idle.
-    pub(crate) async fn drain(&self) {
+    /// Answers the queries that it has begun to read, within [`TCP_TIMEOUT`]. `pass_on` gets the open connections.
+    pub(crate) async fn drain(&self, pass_on: impl AsyncFn(Vec<TcpStream>)) {
+        self.draining.send_replace(true);
         let drained = async {
-            while !self.forwards.is_unused() || !self.connections.is_unused() {
+            let mut is_done = false;
+            while !is_done {
                 sleep(DRAIN_INTERVAL).await;
+                is_done = self.forwards.is_unused() && self.connections.is_unused();
+                let released = std::mem::take(&mut *self.released.lock());
+                pass_on(released).await;
             }
         };
         let _ = timeout(TCP_TIMEOUT, drained).await;
@@ -148,26 +162,46 @@ impl Server {
                 sleep(ERROR_PAUSE).await;
                 continue;
             };
-            if self.resolver.serves(client.ip())
-                && let Some(permit) = self.acquire(&self.connections, client.ip(), "TCP connections")
-            {
-                let server = self.clone();
-                tokio::spawn(async move {
-                    let _permit = permit;
-                    server.converse(stream, client.ip()).await
-                });
-            }
+            self.serve_connection(stream, client.ip());
         }
     }
 
-    /// Answers pipelined queries in the order in which their answers are known (RFC 7766).
-    async fn converse(&self, mut stream: TcpStream, client: IpAddr) -> io::Result<()> {
+    pub(crate) fn serve_connection(self: &Arc<Self>, mut stream: TcpStream, client: IpAddr) {
+        if self.resolver.serves(client)
+            && let Some(permit) = self.acquire(&self.connections, client, "TCP connections")
+        {
+            let server = self.clone();
+            tokio::spawn(async move {
+                let _permit = permit;
+                if let Ok(true) = server.converse(&mut stream, client).await {
+                    server.released.lock().push(stream);
+                }
+            });
+        }
+    }
+
+    /// `None` if a drain comes first; then no byte has been read.
+    async fn next_packet(&self, reader: &mut ReadHalf<'_>) -> io::Result<Option<Vec<u8>>> {
+        let (mut draining, mut first) = (self.draining.subscribe(), [0]);
+        let drain = async { draining.wait_for(|draining| *draining).await.is_ok() };
+        tokio::select! {
+            biased;
+            _ = drain => Ok(None),
+            _ = reader.peek(&mut first) => read_frame(reader, MAX_QUERY).await.map(Some),
+        }
+    }
+
+    /// Answers pipelined queries in the order in which their answers are known (RFC 7766). Says whether a drain has
+    /// released the connection.
+    async fn converse(&self, stream: &mut TcpStream, client: IpAddr) -> io::Result<bool> {
+        let is_released = &AtomicBool::new(false);
         stream.set_nodelay(true)?;
         let (reader, mut writer) = stream.split();
         // A stream, so that a query that has half arrived is not lost when a response is ready first.
         let queries = futures::stream::unfold(reader, |mut reader| async move {
-            let packet = timeout(TCP_TIMEOUT, read_frame(&mut reader, MAX_QUERY)).await.ok()?.ok()?;
-            Some((Request::decode(&packet, Transport::Tcp)?, reader))
+            let packet = timeout(TCP_TIMEOUT, self.next_packet(&mut reader)).await.ok()?.ok()?;
+            is_released.store(packet.is_none(), Ordering::Relaxed);
+            Some((Request::decode(&packet?, Transport::Tcp)?, reader))
         });
         let mut queries = std::pin::pin!(queries.fuse());
         let mut forwards = FuturesUnordered::new();
@@ -184,7 +218,7 @@ impl Server {
                     }
                 },
                 Some(response) = forwards.next() => response,
-                else => return Ok(()),
+                else => return Ok(is_released.load(Ordering::Relaxed)),
             };
             if let Some(response) = response {
                 timeout(TCP_TIMEOUT, write_frame(&mut writer, &response)).await??;

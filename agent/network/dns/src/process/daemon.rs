@@ -13,7 +13,7 @@ use tokio::net::unix::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::handover::{ControlSocket, receive_sockets};
+use super::handover::{ControlSocket, receive_sockets, send_connections};
 use super::log::Relay;
 use super::{Report, Start, Update, line};
 use crate::records::Records;
@@ -65,7 +65,7 @@ async fn run(mut link: UnixStream, reports: mpsc::Receiver<Report>) -> io::Resul
     };
     let server = Server::new(resolver.clone());
     tokio::select! {
-        () = control.serve(&resolver, &sockets) => {}
+        () = control.serve(&server, &resolver, &sockets) => {}
         Err(error) = server.serve(&sockets) => return Err(error),
         never = follow => match never {},
         never = report(writer, reports) => match never {},
@@ -73,7 +73,7 @@ async fn run(mut link: UnixStream, reports: mpsc::Receiver<Report>) -> io::Resul
     // An agent that is still connected starts another process now.
     let _ = link.shutdown().await;
     drop(sockets);
-    server.drain().await;
+    server.drain(async |connections| _ = send_connections(&path, connections).await).await;
     Ok(())
 }
 

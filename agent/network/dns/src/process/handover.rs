@@ -2,12 +2,13 @@
 //!
 //! The agent sends [`VERSION`]. The response is that byte with the sockets attached, a byte that is 1 if the records
 //! are whole, and a snapshot. The process that has the socket's path is in charge, and any other exits. So no stale
-//! one remains, whenever an agent is killed.
+//! one remains, whenever an agent is killed. Before it exits, it sends [`VERSION`] with its clients' open TCP
+//! connections attached, which gets no response.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,10 +19,11 @@ use rustix::net::{
     SendFlags, recvmsg, sendmsg,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::resolver::{Lists, Resolver};
+use crate::server::Server;
 use crate::sockets::Sockets;
 use crate::{blocking, snapshot, sync};
 
@@ -33,11 +35,24 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) async fn send_sockets(stream: &UnixStream, sockets: &[Sockets]) -> io::Result<()> {
+    let fds: Vec<_> = sockets.iter().flat_map(|pair| [pair.udp.as_fd(), pair.tcp.as_fd()]).collect();
+    send_fds(stream, &fds).await
+}
+
+/// Passes connections to the process that is in charge. If there is none, they are closed.
+pub(super) async fn send_connections(path: &Path, connections: Vec<TcpStream>) -> io::Result<()> {
+    let fds: Vec<_> = connections.iter().map(AsFd::as_fd).collect();
+    for fds in fds.chunks(MAX_FDS) {
+        send_fds(&UnixStream::connect(path).await?, fds).await?;
+    }
+    Ok(())
+}
+
+async fn send_fds(stream: &UnixStream, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
     let send = || {
-        let fds: Vec<_> = sockets.iter().flat_map(|pair| [pair.udp.as_fd(), pair.tcp.as_fd()]).collect();
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
         let mut control = SendAncillaryBuffer::new(&mut space);
-        if !control.push(SendAncillaryMessage::ScmRights(&fds)) {
+        if !control.push(SendAncillaryMessage::ScmRights(fds)) {
             return Err(io::Error::other("too many sockets"));
         }
         sendmsg(stream, &[IoSlice::new(&[VERSION])], &mut control, SendFlags::NOSIGNAL)?;
@@ -47,6 +62,11 @@ pub(super) async fn send_sockets(stream: &UnixStream, sockets: &[Sockets]) -> io
 }
 
 pub(super) async fn receive_sockets(stream: &UnixStream) -> io::Result<Vec<Sockets>> {
+    let mut fds = receive_fds(stream).await?.into_iter();
+    std::iter::from_fn(|| Some(Sockets::new(fds.next()?.into(), fds.next()?.into()))).collect()
+}
+
+async fn receive_fds(stream: &UnixStream) -> io::Result<Vec<OwnedFd>> {
     let receive = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
         let (mut control, mut version) = (RecvAncillaryBuffer::new(&mut space), [0]);
@@ -59,8 +79,7 @@ pub(super) async fn receive_sockets(stream: &UnixStream) -> io::Result<Vec<Socke
         }
         if version == [VERSION] { Ok(fds) } else { Err(io::Error::other("no response of a known version")) }
     };
-    let mut fds = stream.async_io(Interest::READABLE, receive).await?.into_iter();
-    std::iter::from_fn(|| Some(Sockets::new(fds.next()?.into(), fds.next()?.into()))).collect()
+    stream.async_io(Interest::READABLE, receive).await
 }
 
 /// Takes over from the running process, if there is one: its records, which are newer than the saved copy, and its
@@ -118,11 +137,13 @@ impl ControlSocket {
     }
 
     /// Responds to agents, until the path is removed or another process has it.
-    pub(super) async fn serve(&self, resolver: &Arc<Resolver>, sockets: &[Sockets]) {
+    pub(super) async fn serve(&self, server: &Arc<Server>, resolver: &Arc<Resolver>, sockets: &[Sockets]) {
         while self.is_in_charge() {
             match timeout(CHECK_INTERVAL, self.listener.accept()).await {
                 // The agent reports a failure.
-                Ok(Ok((stream, _))) => _ = timeout(TIMEOUT, respond(stream, resolver.clone(), sockets)).await,
+                Ok(Ok((stream, _))) => {
+                    _ = timeout(TIMEOUT, respond(stream, server, resolver.clone(), sockets)).await
+                }
                 Ok(Err(_)) => sleep(CHECK_INTERVAL).await,
                 Err(_) => {}
             }
@@ -137,8 +158,19 @@ impl ControlSocket {
     }
 }
 
-async fn respond(mut stream: UnixStream, resolver: Arc<Resolver>, sockets: &[Sockets]) -> io::Result<()> {
-    if stream.read_u8().await? != VERSION {
+async fn respond(
+    mut stream: UnixStream,
+    server: &Arc<Server>,
+    resolver: Arc<Resolver>,
+    sockets: &[Sockets],
+) -> io::Result<()> {
+    let connections = receive_fds(&stream).await?;
+    if !connections.is_empty() {
+        for connection in connections.into_iter().map(std::net::TcpStream::from) {
+            if let (Ok(client), Ok(connection)) = (connection.peer_addr(), TcpStream::from_std(connection)) {
+                server.serve_connection(connection, client.ip());
+            }
+        }
         return Ok(());
     }
     send_sockets(&stream, sockets).await?;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Each agent starts a process from its own binary, so the messages below need no version. The new process shares
-//! the sockets of the old one, which answers what it has read and then exits: no query is lost.
+//! the sockets of the old one, which answers what it has read, passes on its connections and exits: no query is lost.
 
 pub(crate) mod child;
 pub(crate) mod daemon;
