@@ -169,7 +169,13 @@ impl Server {
         let (host, pid) = (&self.cluster.server().host, self.cluster.server().pid());
         let memory = || try_memory(host, pid).map_or(0.0, |memory| memory.anonymous_mib);
         self.wait_until_quiet();
-        let (seconds, mib) = (self.cpu_seconds(), memory());
+        // What the allocator has yet to return would hide the rise.
+        let mut mib = f64::INFINITY;
+        while memory() < mib - 1.0 {
+            mib = memory();
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        let seconds = self.cpu_seconds();
         let mut peak = mib;
         std::thread::scope(|scope| {
             let worker = scope.spawn(|| work().map(|()| self.wait_until_quiet()));
