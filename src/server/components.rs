@@ -16,7 +16,7 @@ use skiff_control_plane::snapshots::SnapshotManager;
 use skiff_control_plane::supervisor::{KnownServers, Supervisor, write_files};
 use skiff_control_plane::token::{self, SharedSecrets, password_of};
 use skiff_control_plane::{fallback_address, kubeconfig, startup};
-use skiff_controllers::{Component, Manager};
+use skiff_controllers::{Component, LocalHeartbeats, Manager};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -38,7 +38,7 @@ pub(super) async fn start(
     listener: Listener,
     stop: &Stop,
     ports: &mut JoinSet<()>,
-) -> Result<(Arc<Supervisor>, Option<Arc<ApiServer>>), Ended> {
+) -> Result<(Arc<Supervisor>, Option<Arc<ApiServer>>, LocalHeartbeats), Ended> {
     let records = Records::new(data.store());
     let bootstrapped = bootstrap(config, identity, pki, data, &records).await?;
     let node = data.node();
@@ -105,8 +105,9 @@ pub(super) async fn start(
         Data::Remote(remote) => etcdctl::write(&config.layout, pki, &remote.urls().join(","))?,
         Data::Sql(_) | Data::Etcd(_) => {}
     }
+    let heartbeats = LocalHeartbeats::default();
     if let Some(api) = api.clone() {
-        start_api(config, identity, pki, api.clone(), stop, ports).await?;
+        start_api(config, identity, pki, api.clone(), &heartbeats, stop, ports).await?;
         let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
         addons::start(&context, ports).await?;
     }
@@ -122,7 +123,7 @@ pub(super) async fn start(
         "ready: other servers join with {join}"
     );
     process::notify("READY=1");
-    Ok((supervisor, api))
+    Ok((supervisor, api, heartbeats))
 }
 
 /// Reconciles the files on disk with the bootstrap data, unless the cluster turns out to be replaced.
@@ -210,6 +211,7 @@ async fn start_api(
     identity: &ServerIdentity,
     pki: &Arc<Pki>,
     api: Arc<ApiServer>,
+    heartbeats: &LocalHeartbeats,
     stop: &Stop,
     ports: &mut JoinSet<()>,
 ) -> Result<(), String> {
@@ -225,6 +227,7 @@ async fn start_api(
         let manager = manager.with_rate_limit(config.controller_manager.rate_limit);
         let args = &config.controller_manager;
         let manager = manager.with_node_lifecycle_config(args.node_lifecycle);
+        let manager = manager.with_local_heartbeats(heartbeats.clone());
         let manager = manager.with_force_detach_on_timeout(!args.disable_force_detach_on_timeout);
         let election = args.leader_election(*component);
         api.set_component_lease(component.name(), election.leader_elect.then(|| election.lease.clone()));

@@ -168,10 +168,11 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
     let ended = {
         let work = async {
             address_checked.map_err(Ended::Offline)?;
-            let (supervisor, api) =
+            let (supervisor, api, heartbeats) =
                 components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
             early_node.stop().await;
-            if let Some(node) = super::node::run(config, &identity, supervisor, api, stop.clone()) {
+            if let Some(node) = super::node::run(config, &identity, supervisor, api, heartbeats, stop.clone())
+            {
                 ports.spawn(node);
             }
             was_serving = true;

@@ -19,7 +19,7 @@ use skiff_control_plane::files;
 use skiff_control_plane::node_roles::NodeRoles;
 use skiff_control_plane::pki::Ca;
 use skiff_control_plane::supervisor::{Role, Supervisor};
-use skiff_controllers::{Component, NodeLifecycleConfig};
+use skiff_controllers::LocalHeartbeats;
 use skiff_token::Token;
 use tokio::sync::watch;
 
@@ -48,7 +48,7 @@ struct ServerNode {
     role: Role,
     has_store: bool,
     runtime: ManagedRuntime,
-    slow_heartbeat: Arc<dyn Fn() -> bool + Send + Sync>,
+    local_heartbeat: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Runs the node until the server stops; `None` with `--disable-agent`.
@@ -57,18 +57,17 @@ pub(super) fn run(
     identity: &ServerIdentity,
     supervisor: Arc<Supervisor>,
     api: Option<Arc<ApiServer>>,
+    heartbeats: LocalHeartbeats,
     mut stop: Stop,
 ) -> Option<impl Future<Output = ()> + use<>> {
     let options = config.agent.clone()?;
-    // The heartbeats of a lone server's node are read in the same process, so none is lost on the way.
-    let has_slack = config.components.contains(&Component::Controllers)
-        && config.controller_manager.node_lifecycle.monitor_grace_period
-            >= NodeLifecycleConfig::default().monitor_grace_period;
-    let api = api.as_ref().filter(|_| has_slack).map(Arc::downgrade).unwrap_or_default();
+    let (api, name) = (api.as_ref().map(Arc::downgrade).unwrap_or_default(), identity.node.clone());
     let crash_loop = CrashLoop::record_start(&config.layout);
     let node = Arc::new(ServerNode {
         node: own_node(identity, &options),
-        slow_heartbeat: Arc::new(move || api.upgrade().is_some_and(|api| api.is_only_server())),
+        local_heartbeat: Arc::new(move || {
+            api.upgrade().is_some_and(|api| api.is_only_server()) && heartbeats.send(&name)
+        }),
         options,
         cluster: config.cluster.clone(),
         supervisor,
@@ -126,7 +125,7 @@ impl ServerNode {
             &balancer,
             self.runtime.clone(),
         );
-        let _ = joined.slow_heartbeat.set(self.slow_heartbeat.clone());
+        let _ = joined.local_heartbeat.set(self.local_heartbeat.clone());
         joined.policy().configure(&self.cluster);
         let _tunnels =
             connection::tunnels(&identity, &balancer, self.node.addresses.clone(), joined.policy());

@@ -143,3 +143,17 @@ fn an_agent_runs_its_pods_while_it_or_its_server_is_in_1970_soak() {
     clock.correct("server");
     eventually("the kubelet is reached again", || ns.log("pod", "main"));
 }
+
+#[test]
+fn a_lone_servers_node_stays_ready_between_its_rare_renewals_soak() {
+    let cluster = Cluster::start(SKIFF.as_ref(), Options::default());
+    let lease = || cluster.api.get("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1");
+    let ready_since = || {
+        let node = cluster.wait_schedulable(cluster.server());
+        skiff_testbed::condition(&node, "Ready")["lastTransitionTime"].clone()
+    };
+    eventually("the lease is extended", || expect_eq(&lease()?["spec"]["leaseDurationSeconds"], 160));
+    let (first, since) = (lease().unwrap(), ready_since());
+    eventually("it is renewed", || require(lease()? != first, &first));
+    assert_eq!(ready_since(), since);
+}

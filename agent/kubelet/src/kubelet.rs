@@ -44,7 +44,7 @@ pub struct Kubelet {
     cri: Cri,
     recorder: Recorder,
     node: watch::Sender<Option<Arc<Node>>>,
-    slow_heartbeat: RwLock<Arc<dyn Fn() -> bool + Send + Sync>>,
+    local_heartbeat: RwLock<Arc<dyn Fn() -> bool + Send + Sync>>,
     network_hook: RwLock<Option<Arc<dyn NetworkHook>>>,
     former_pod_cidrs: RwLock<Vec<IpNet>>,
     /// There once the runtime has answered.
@@ -58,7 +58,7 @@ impl Kubelet {
         let (node, network_hook, context) = (watch::Sender::new(None), RwLock::new(None), RwLock::new(None));
         Arc::new(Kubelet {
             config: Arc::new(config),
-            slow_heartbeat: RwLock::new(Arc::new(|| false)),
+            local_heartbeat: RwLock::new(Arc::new(|| false)),
             client,
             cri,
             recorder,
@@ -85,10 +85,10 @@ impl Kubelet {
         self.node.subscribe()
     }
 
-    /// Renews the node's lease every 30 s, not every 10 s, while `condition` holds. It has no effect after
-    /// [`Kubelet::run`].
-    pub fn set_slow_heartbeat(&self, condition: Arc<dyn Fn() -> bool + Send + Sync>) {
-        *self.slow_heartbeat.write() = condition;
+    /// Offers each heartbeat to `send`, which returns whether the node lifecycle controller has received it. While
+    /// it does, the node's lease is written only every two minutes. It has no effect after [`Kubelet::run`].
+    pub fn set_local_heartbeat(&self, send: Arc<dyn Fn() -> bool + Send + Sync>) {
+        *self.local_heartbeat.write() = send;
     }
 
     /// Provides the Node of an earlier run, unless the API server has provided one.
@@ -120,7 +120,7 @@ impl Kubelet {
         tasks.spawn(runtime::monitor(context.clone()));
         tasks.spawn(runtime::follow_events(context.clone()));
         tasks.spawn(node::report(context.clone()));
-        tasks.spawn(node::renew_lease(context.clone(), self.slow_heartbeat.read().clone()));
+        tasks.spawn(node::renew_lease(context.clone(), self.local_heartbeat.read().clone()));
         tasks.spawn(pods::run(context.clone()));
         tasks.spawn(context.csi.clone().run());
         // It reads the specs of all pods.

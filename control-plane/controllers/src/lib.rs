@@ -39,7 +39,7 @@ pub use manager::{Component, Manager};
 
 pub use nodeipam::{ClusterCidrs, PodNetworks};
 
-pub use nodelifecycle::NodeLifecycleConfig;
+pub use nodelifecycle::{LocalHeartbeats, NodeLifecycleConfig};
 
 #[doc(hidden)]
 pub use podautoscaler::MetricsClient as Figures;

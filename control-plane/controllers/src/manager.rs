@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::certificates::Signer;
 use crate::nodeipam::PodNetworks;
-use crate::nodelifecycle::NodeLifecycleConfig;
+use crate::nodelifecycle::{LocalHeartbeats, NodeLifecycleConfig};
 use crate::podautoscaler::{HpaConfig, MetricsClient};
 
 /// Upstream's default for `--terminated-pod-gc-threshold`.
@@ -78,6 +78,7 @@ pub(crate) struct Options {
     pub(crate) metrics_client: Option<Arc<dyn MetricsClient>>,
     pub(crate) hpa: HpaConfig,
     pub(crate) node_lifecycle: NodeLifecycleConfig,
+    pub(crate) local_heartbeats: LocalHeartbeats,
     pub(crate) force_detach_on_timeout: bool,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
@@ -139,6 +140,7 @@ impl Manager {
             metrics_client: None,
             hpa: HpaConfig::default(),
             node_lifecycle: NodeLifecycleConfig::default(),
+            local_heartbeats: LocalHeartbeats::default(),
             force_detach_on_timeout: true,
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
@@ -172,6 +174,13 @@ impl Manager {
     #[must_use]
     pub fn with_node_lifecycle_config(mut self, config: NodeLifecycleConfig) -> Manager {
         self.options.node_lifecycle = config;
+        self
+    }
+
+    /// Lets the node lifecycle controller receive these heartbeats.
+    #[must_use]
+    pub fn with_local_heartbeats(mut self, heartbeats: LocalHeartbeats) -> Manager {
+        self.options.local_heartbeats = heartbeats;
         self
     }
 

@@ -88,8 +88,8 @@ pub(crate) struct Joined {
     object: watch::Sender<Option<Arc<Node>>>,
     /// Those of the last Node that a restore has lost.
     lost_pod_cidrs: Mutex<Vec<IpNet>>,
-    /// See [`Kubelet::set_slow_heartbeat`].
-    pub(crate) slow_heartbeat: OnceLock<Arc<dyn Fn() -> bool + Send + Sync>>,
+    /// See [`Kubelet::set_local_heartbeat`].
+    pub(crate) local_heartbeat: OnceLock<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// A responsive container runtime.
@@ -113,7 +113,7 @@ impl Joined {
             url: format!("https://{}", balancer.local_addr()),
             object: watch::Sender::new(None),
             lost_pod_cidrs: Mutex::default(),
-            slow_heartbeat: OnceLock::new(),
+            local_heartbeat: OnceLock::new(),
             local_path: Volumes::new(options.dir.join("local-path")),
             options,
             node,
@@ -192,8 +192,8 @@ impl Joined {
                 blocking(move || Ok(configured_pod_cidrs(&dir))).await.map_err(Fault::Temporary)?;
             kubelet.set_former_pod_cidrs([configured, self.lost_pod_cidrs.lock().clone()].concat());
         }
-        if let Some(condition) = self.slow_heartbeat.get() {
-            kubelet.set_slow_heartbeat(condition.clone());
+        if let Some(send) = self.local_heartbeat.get() {
+            kubelet.set_local_heartbeat(send.clone());
         }
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);

@@ -17,30 +17,35 @@ const DURATION_SECONDS: i32 = 40;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The renewals that are left out after each one while `is_slow` holds.
-const SKIPPED: usize = 2;
+/// While heartbeats reach the controller within the process, so many are not written after each that is.
+const SKIPPED: usize = 11;
+const EXTENDED_SECONDS: i32 = 160;
 
 /// Renews the lease for as long as the Node exists.
-pub(crate) async fn renew_lease(context: Arc<Context>, is_slow: Arc<dyn Fn() -> bool + Send + Sync>) {
+pub(crate) async fn renew_lease(context: Arc<Context>, send_locally: Arc<dyn Fn() -> bool + Send + Sync>) {
     let api = Api::<Lease>::namespaced(&context.client, NAMESPACE);
     let interval = context.config.node_status_update_frequency.min(INTERVAL);
     let (mut nodes, mut backoff, mut known, mut failing) = (context.node.subscribe(), RETRY, None, false);
+    let is_sent = || interval == INTERVAL && send_locally();
+    let mut is_local = is_sent();
     loop {
         let Ok(Some(node)) = nodes.wait_for(Option::is_some).await.map(|node| node.clone()) else { return };
         let late = Error::Transport(format!("no answer within {TIMEOUT:?}"));
-        match timeout(TIMEOUT, renew(&api, &node, known.take())).await.unwrap_or(Err(late)) {
+        let (seconds, skipped) = if is_local { (EXTENDED_SECONDS, SKIPPED) } else { (DURATION_SECONDS, 0) };
+        match timeout(TIMEOUT, renew(&api, &node, known.take(), seconds)).await.unwrap_or(Err(late)) {
             Ok(lease) => {
                 if std::mem::take(&mut failing) {
                     tracing::info!("the node's lease is renewed again");
                 }
-                known = Some(lease);
                 backoff.reset();
-                sleep(interval).await;
-                for _ in 0..SKIPPED {
-                    if interval == INTERVAL && is_slow() {
-                        sleep(interval).await;
+                for beat in 0..=skipped {
+                    sleep(interval).await;
+                    is_local = is_sent();
+                    if !is_local || beat == skipped || !is_stored(&api, &lease).await {
+                        break;
                     }
                 }
+                known = Some(lease);
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
@@ -52,7 +57,12 @@ pub(crate) async fn renew_lease(context: Arc<Context>, is_slow: Arc<dyn Fn() -> 
     }
 }
 
-async fn renew(api: &Api<Lease>, node: &Node, known: Option<Lease>) -> Result<Lease, Error> {
+/// A kubelet that has lost the API must not count as healthy, so it reads where it would have written.
+async fn is_stored(api: &Api<Lease>, lease: &Lease) -> bool {
+    matches!(timeout(TIMEOUT, api.get(lease.name())).await, Ok(Ok(stored)) if stored.spec == lease.spec)
+}
+
+async fn renew(api: &Api<Lease>, node: &Node, known: Option<Lease>, seconds: i32) -> Result<Lease, Error> {
     let existing = match known {
         Some(lease) => Some(lease),
         None => api.get_optional(node.name()).await?,
@@ -72,7 +82,7 @@ async fn renew(api: &Api<Lease>, node: &Node, known: Option<Lease>) -> Result<Le
     }]);
     let spec = LeaseSpec {
         holder_identity: Some(node.name().to_owned()),
-        lease_duration_seconds: Some(DURATION_SECONDS),
+        lease_duration_seconds: Some(seconds),
         renew_time: Some(MicroTime(jiff::Timestamp::now())),
         ..LeaseSpec::default()
     };

@@ -66,6 +66,10 @@ impl NodeHealthMap {
         }
     }
 
+    pub(super) fn observe_heartbeat(&mut self, node: &str, now: Instant) {
+        self.restart(node, now);
+    }
+
     pub(super) fn remove(&mut self, node: &str) {
         self.nodes.remove(node);
     }

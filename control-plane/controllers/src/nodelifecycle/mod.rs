@@ -7,6 +7,7 @@
 
 mod config;
 mod health;
+mod local;
 mod tainteviction;
 mod taints;
 mod zone;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 
 pub use self::config::NodeLifecycleConfig;
 use self::health::NodeHealthMap;
+pub use self::local::LocalHeartbeats;
 use self::tainteviction::{Eviction, TimedTaint, evict_if_due};
 use self::zone::EvictionLimiter;
 use crate::manager::ControllerContext;
@@ -41,13 +43,15 @@ const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let config = context.options.node_lifecycle;
+    let health = Arc::new(Mutex::new(NodeHealthMap::new(config, Instant::now())));
+    context.options.local_heartbeats.connect(&health);
     context.spawn(NodeLifecycleController {
         config,
         client: context.client.clone(),
         nodes: context.lister()?,
         leases: context.lister()?,
         pods: context.lister()?,
-        health: Mutex::new(NodeHealthMap::new(config, Instant::now())),
+        health,
         evicting: Mutex::default(),
         limiter: Mutex::default(),
         clock: Mutex::default(),
@@ -61,7 +65,7 @@ struct NodeLifecycleController {
     nodes: Lister<Node>,
     leases: Lister<Lease>,
     pods: Lister<Pod>,
-    health: Mutex<NodeHealthMap>,
+    health: Arc<Mutex<NodeHealthMap>>,
     /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them. With each,
     /// the Unix times at which its NoExecute taints were first observed, by their keys.
     evicting: Mutex<HashMap<String, HashMap<String, i64>>>,

@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use skiff_testbed::{Cluster, Options, text};
 
+/// By the default schedule. One that fell into the measured time would count many times, so it is measured apart.
+const SNAPSHOTS_A_DAY: f64 = 2.0;
+
 /// Measures the writes of an idle server with its node and one pod. Needs root, the programs of scripts/runtime.sh,
 /// and a temporary directory on a disk.
 #[derive(Debug, Parser)]
@@ -41,16 +44,23 @@ fn sample(cluster: &Cluster) -> (f64, f64) {
 }
 
 pub(super) fn run(flags: Flags) -> ExitCode {
-    let server_args: Vec<&str> = flags.server_args.iter().map(String::as_str).collect();
+    let mut server_args = vec!["--etcd-snapshot-schedule-cron=@yearly"];
+    server_args.extend(flags.server_args.iter().map(String::as_str));
     let cluster = Cluster::start(&flags.skiff, Options { server_args: &server_args, ..Options::default() });
     let namespace = cluster.namespace("idle");
     namespace.run_pod("idle", "{}");
     std::thread::sleep(Duration::from_secs(flags.settle_seconds));
+    let (server, before) = (cluster.server(), sample(&cluster));
+    server.host.script(&format!("$(readlink /proc/{}/exe) etcd-snapshot save", server.pid()));
     let (began, first) = (Instant::now(), sample(&cluster));
     assert!(first.0 > 0.0, "the kernel counts no writes: set SKIFF_TEST_DIR to a directory on a disk");
     std::thread::sleep(Duration::from_secs(flags.seconds));
     let (last, days) = (sample(&cluster), began.elapsed().as_secs_f64() / 86_400.0);
-    let (mb, revisions) = ((last.0 - first.0) / 1e6 / days, (last.1 - first.1) / days);
-    println!("idle for {} s: {mb:.1} MB and {revisions:.0} revisions a day", flags.seconds);
+    let snapshots = SNAPSHOTS_A_DAY * (first.0 - before.0) / 1e6;
+    let (mb, revisions) = ((last.0 - first.0) / 1e6 / days + snapshots, (last.1 - first.1) / days);
+    println!(
+        "idle for {} s: {mb:.1} MB ({snapshots:.1} of snapshots) and {revisions:.0} revisions a day",
+        flags.seconds
+    );
     ExitCode::from(u8::from(mb > flags.max_mb))
 }
