@@ -243,6 +243,13 @@ impl NodeTunnels {
         !tunnels.is_empty()
     }
 
+    /// Closes every tunnel. Each keeps the datastore open, which a restart within the process must open again.
+    pub fn close(&self) {
+        for tunnel in self.registry.lock().leave() {
+            tunnel.close("this server has stopped");
+        }
+    }
+
     /// Waits until no proxied connection is left. The caller sets the timeout.
     pub async fn drained(&self) {
         // The semaphore is never closed.
