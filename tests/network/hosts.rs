@@ -153,7 +153,7 @@ fn a_broken_nft_makes_the_network_unavailable_unless_the_release_has_its_own() {
     line.extend(server.kubelet_args().iter().map(|flag| format!("--kubelet-arg={flag}")));
     host.daemon("skiff", &line);
     wait_for_api(&host.netns());
-    cluster.wait_node(server, "has its network", |node| {
+    wait_own_node(server, "the node has its network", |node| {
         condition(node, "NetworkUnavailable")["status"] == "False"
     });
 }

@@ -56,5 +56,11 @@ fn the_faults_of_an_agent_are_reported_on_every_host_until_they_end() {
     report(cluster.nodes(), &["node "]);
     agent.host.script(&format!("kill -CONT {}", agent.pid()));
     cluster.api.delete(&agent.path());
-    report([cluster.server()], &["node n2 is not registered"]);
+    eventually("the agent reports its deletion", || {
+        let output = agent.host.command(SKIFF).arg("status").output().unwrap();
+        let page = String::from_utf8_lossy(&output.stdout);
+        require(output.status.code() == Some(1) && page.contains("was deleted"), &page)
+    });
+    // It has lost its tunnel, and is no longer a part of the cluster.
+    report([cluster.server()], &[]);
 }
