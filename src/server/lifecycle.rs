@@ -164,12 +164,13 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         background.spawn(learners::run(node, config.learner_timeout));
     }
     let kubeconfig = config.kubeconfig_options();
-    let mut was_serving = false;
+    let (mut was_serving, mut tunnels) = (false, None);
     let ended = {
         let work = async {
             address_checked.map_err(Ended::Offline)?;
             let (supervisor, api, heartbeats) =
                 components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
+            tunnels = Some(supervisor.tunnels.clone());
             early_node.stop().await;
             if let Some(node) = super::node::run(config, &identity, supervisor, api, heartbeats, stop.clone())
             {
@@ -215,6 +216,9 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         if tokio::time::timeout(timeout, process::join_all(&mut ports)).await.is_err() {
             tracing::warn!("timed out draining requests; closing the remaining connections");
             ports.shutdown().await;
+        }
+        if let Some(tunnels) = tunnels {
+            tunnels.close();
         }
         background.shutdown().await;
         data.stop().await;
