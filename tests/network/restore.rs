@@ -104,7 +104,9 @@ fn restore_older_data(datastore_endpoint: Option<&str>, save: fn(&Node), restore
     let logged = agent.log().len();
     ns.api.delete(&agent.path());
     eventually("the agent accepts the deletion", || {
-        require(agent.log()[logged..].contains("the Node was deleted"), "not yet")
+        // Its credentials may be revoked before its watch has the event.
+        let (log, ways) = (agent.log(), ["the Node was deleted", "it was deleted from the cluster"]);
+        require(ways.iter().any(|way| log[logged..].contains(way)), "not yet")
     });
     cluster.wait_node(server, "has the directory again", |node| condition(node, MISSING).is_null());
     wait_name_reserved(&cluster, false);
