@@ -2,7 +2,7 @@
 //!
 //! Upstream: `deploy` and `delete` in K3s's `pkg/deploy`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -45,6 +45,8 @@ pub(crate) struct Deploy<'a> {
     pub(crate) context: &'a ReconcileContext,
     pub(crate) addons: &'a Addons,
     pub(crate) file: &'a File,
+    /// All files of the directory.
+    pub(crate) files: &'a HashMap<PathBuf, File>,
     /// Apply it even if its Addon has the same checksum.
     pub(crate) force: bool,
     /// The packaged manifest of its name.
@@ -151,6 +153,12 @@ impl Deploy<'_> {
         }
         self.notify(addon, "IgnoredField", "has fields that are ignored", &applier.ignored);
         self.notify(addon, "ReplacedObject", "changes immutable fields, and replaces", &applier.replaced);
+        for other in self.files.values().filter(|other| !other.disabled) {
+            if let Some(overwritten) = applier.overwritten.get(other.addon()) {
+                let summary = format!("overwrites objects of {}", other.path.display());
+                self.notify(addon, "OverwrittenObject", &summary, overwritten);
+            }
+        }
         // An object that was refused may exist, and must not be pruned.
         if !errors.is_empty() {
             return Err(DeployError::Objects(errors));

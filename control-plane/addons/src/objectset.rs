@@ -12,6 +12,7 @@ use crate::addon::{API_VERSION, KIND, NAMESPACE};
 pub(crate) const HASH_LABEL: &str = "objectset.rio.cattle.io/hash";
 /// With the value `false`, it keeps an object from being pruned.
 pub(crate) const PRUNE_LABEL: &str = "objectset.rio.cattle.io/prune";
+const OWNER_NAME: &str = "objectset.rio.cattle.io/owner-name";
 
 /// An `apiVersion` and a `kind`.
 pub(crate) type Gvk = (String, String);
@@ -20,6 +21,12 @@ pub(crate) type Gvk = (String, String);
 pub(crate) fn hash(addon: &str) -> String {
     let digest = Sha1::digest(format!("{API_VERSION}, Kind={KIND}{addon}{NAMESPACE}"));
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The Addon that an object is marked with.
+pub(crate) fn owner(object: &Value) -> Option<&str> {
+    let metadata = &object["metadata"];
+    metadata["annotations"][OWNER_NAME].as_str().filter(|name| metadata["labels"][HASH_LABEL] == hash(name))
 }
 
 /// Marks an object as an Addon's.
@@ -35,7 +42,7 @@ pub(crate) fn set_owner(object: &mut Value, addon: &str) {
     add("labels", HASH_LABEL, hash(addon));
     add("annotations", "objectset.rio.cattle.io/id", String::new());
     add("annotations", "objectset.rio.cattle.io/owner-gvk", format!("{API_VERSION}, Kind={KIND}"));
-    add("annotations", "objectset.rio.cattle.io/owner-name", addon.to_owned());
+    add("annotations", OWNER_NAME, addon.to_owned());
     add("annotations", "objectset.rio.cattle.io/owner-namespace", NAMESPACE.to_owned());
 }
 

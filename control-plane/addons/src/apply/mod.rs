@@ -16,7 +16,7 @@ use skiff_kube::{Error, Loopback, Method, ObjectKey, Request};
 use skiff_schema::apply::{FieldSet, Writer};
 use skiff_schema::{Gvk, Schema, Schemas};
 
-use crate::FIELD_MANAGER;
+use crate::{FIELD_MANAGER, objectset};
 
 /// How a file relates to the objects that exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub(crate) struct Applier<'a> {
     pub(crate) ignored: Vec<String>,
     /// The objects that were deleted to be created again.
     pub(crate) replaced: Vec<String>,
+    /// The objects that were another Addon's, by its name.
+    pub(crate) overwritten: HashMap<String, Vec<String>>,
 }
 
 /// An object as its file has it, without stray fields.
@@ -51,7 +53,14 @@ struct Desired<'a> {
 
 impl<'a> Applier<'a> {
     pub(crate) fn new(client: &'a dyn Loopback, revision: Revision) -> Self {
-        Applier { client, revision, schemas: HashMap::new(), ignored: Vec::new(), replaced: Vec::new() }
+        Applier {
+            client,
+            revision,
+            schemas: HashMap::new(),
+            ignored: Vec::new(),
+            replaced: Vec::new(),
+            overwritten: HashMap::new(),
+        }
     }
 
     pub(crate) async fn apply(
@@ -68,6 +77,10 @@ impl<'a> Applier<'a> {
             Err(error) if error.is_not_found() => return desired.create().await,
             live => live?,
         };
+        let own = objectset::owner(&desired.configuration);
+        if let Some(other) = objectset::owner(&live).filter(|owner| Some(*owner) != own) {
+            self.overwritten.entry(other.to_owned()).or_default().push(object.clone());
+        }
         match desired.update(&live, self.revision).await {
             Err(error) if error.code() == Some(422) && desired.must_replace(&live, self.revision).await? => {
                 desired.delete(&live).await?;

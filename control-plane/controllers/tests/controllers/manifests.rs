@@ -70,6 +70,17 @@ async fn stray_fields_are_dropped_and_named() {
 }
 
 #[tokio::test]
+async fn the_last_file_of_an_object_counts_and_the_other_is_named() {
+    let fixture = Fixture::start().await;
+    let config_map = |value: &str| object("v1", "ConfigMap", json!({ "data": { "key": value } }));
+    std::fs::write(fixture.1.path().join("app-config.yaml"), config_map("first").to_string()).unwrap();
+    fixture.deploy(&[&config_map("last")]).await;
+    let message = addon_event(&fixture.0, "app", "OverwrittenObject").await["message"].to_string();
+    assert!(message.contains("app-config.yaml: ConfigMap default/a"), "{message}");
+    assert_eq!(fixture.get(("", "configmaps", "a")).await["data"]["key"], "last");
+}
+
+#[tokio::test]
 async fn repeated_entries_are_kept_in_order_beside_those_of_others() {
     let fixture = Fixture::start().await;
     let env = |text: &str| -> Value {
