@@ -74,7 +74,7 @@ async fn a_sandbox_gets_an_address_and_outlives_containerd() {
     let containerd = start(&config).await;
     assert!(matches!(Containerd::start(config.clone()).await, Err(Error::InUse(_))));
     let cri = containerd.cri();
-    let _network = set_up_network(&containerd, &["10.42.0.0/24"]).await;
+    let network = set_up_network(&containerd, &["10.42.0.0/24"]).await;
     let (sandbox, addresses) = run_sandbox(&cri, "first").await;
     assert_eq!(addresses, ["10.42.0.2"]);
     assert!(sh("ip link show cni0").contains("mtu 1400"));
@@ -103,6 +103,7 @@ async fn a_sandbox_gets_an_address_and_outlives_containerd() {
     assert_eq!(sh("pidof pause"), pause);
     cri.remove_sandbox(&sandbox).await.unwrap();
 
+    drop(network);
     // The bridge still has the old address.
     let _network = set_up_network(&containerd, &["10.43.0.0/24", "fd43::/64"]).await;
     wait_until("pods get addresses of the new ranges", async || {
