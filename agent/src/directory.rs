@@ -37,6 +37,11 @@ pub async fn follow_servers_as(
                 // Jitter spreads out the agents.
                 Backoff::new(interval, interval).pause()
             }
+            // The request has the node's certificate, and no token.
+            Err(JoinError::WrongToken) => {
+                tracing::warn!("the server refuses this node's certificate, as after the node's deletion");
+                backoff.pause()
+            }
             Err(error) => {
                 tracing::warn!(%error, "failed to get the server list; using the known servers");
                 backoff.pause()
