@@ -253,9 +253,10 @@ fn udp_flows_leave_dead_endpoints_also_after_a_restart() {
     // These begin before their Service, and conntrack remembers that they were not translated.
     let targets = families()
         .map(|it| [format!("{}:80", it.vip), format!("{}:80", it.cluster_ip), format!("{}:30080", it.node)]);
-    serve(9, "[::]:30080".parse().unwrap());
     let flows: Vec<_> = targets.iter().flatten().map(|to| Flow::open(client, Udp, to).unwrap()).collect();
-    assert_eq!(flows[2].ask().unwrap().0, 9);
+    let assert_untranslated =
+        |flow: &Flow| assert_eq!(flow.ask().unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+    assert_untranslated(&flows[2]);
     let answering = || flows.iter().map(|flow| flow.ask().unwrap().0).collect::<BTreeSet<_>>();
     proxy.apply(with(load_balancer(json!({})), ready("web", &[2])));
     assert_eq!(answering(), [2].into());
@@ -270,11 +271,12 @@ fn udp_flows_leave_dead_endpoints_also_after_a_restart() {
     proxy.apply(with(load_balancer(json!({})), ready("web", &[4])));
     assert_eq!(answering(), [4].into());
     proxy.delete("web");
-    assert_eq!(flows[2].ask().unwrap().0, 9);
+    assert_untranslated(&flows[2]);
     proxy.apply([load_balancer(json!({}))]);
     assert_eq!(answering(), [4].into());
     Proxy::start(config()).apply([]);
-    assert_eq!([&flows[2], &flows[5]].map(|flow| flow.ask().unwrap().0), [9, 9]);
+    assert_untranslated(&flows[2]);
+    assert_untranslated(&flows[5]);
 }
 
 fn get(address: &str, path: &str) -> (u16, String) {
