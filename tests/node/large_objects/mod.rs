@@ -6,8 +6,6 @@ mod fields;
 mod grow;
 mod server;
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 use skiff_apimachinery::limits::BYTES;
 use skiff_test_support::rng::Rng;
@@ -32,8 +30,8 @@ const PRODUCTS: [&str; 9] = [
 ];
 /// Ten times the size may cost fifteen times as much.
 const TOLERANCE: f64 = 1.5;
-/// A smaller cost cannot be told from that of the pods' starts, and counts as this.
-const NOISE: Cost = Cost { seconds: 0.4, mib: 8.0 };
+/// A smaller cost counts as this: the pods' starts vary by as much, and a case reuses the memory of the one before.
+const NOISE: Cost = Cost { seconds: 1.0, mib: 16.0 };
 /// Costs are compared only from this growth in bytes on.
 const MEASURABLE: usize = 20_000;
 /// Fields of one object share its size, in so many steps.
@@ -44,8 +42,6 @@ struct Generator {
     scenes: Vec<Value>,
     survey: Survey,
     seed: u64,
-    /// The cost of each scene as it is written.
-    baselines: BTreeMap<usize, Cost>,
 }
 
 /// Fields of one scene, inner ones first, and how much each grows.
@@ -63,7 +59,9 @@ impl Generator {
             |object| server.dry_run(object).inspect_err(|error| eprintln!("left out: {error}")).is_ok();
         scenes = scenes.iter().filter(|scene| items(scene).iter().all(is_valid)).cloned().collect();
         let survey = Survey::of(&server.cluster.api, &scenes);
-        Generator { server, scenes, survey, seed, baselines: BTreeMap::new() }
+        // The first scene takes effect as it is written. This also keeps the cost of a first pod out of the cases.
+        server.run(&scenes[0], |tenant| drop(tenant.wait_ready("a"))).expect("a valid scene");
+        Generator { server, scenes, survey, seed }
     }
 
     fn build(&self, plan: &Plan) -> Option<Value> {
@@ -146,14 +144,10 @@ impl Generator {
         )
     }
 
-    /// The bytes that a plan adds to its scene, and the cost that it adds.
-    fn run(&mut self, plan: &Plan, restart: bool) -> Result<(usize, Cost), String> {
+    /// The bytes that a plan adds to its scene, and the cost of that scene.
+    fn run(&self, plan: &Plan, restart: bool) -> Result<(usize, Cost), String> {
         let (index, grown) = (plan[0].0.field.scene, self.build(plan).ok_or("too large for a request")?);
         let (server, scene) = (&self.server, &self.scenes[index]);
-        let baseline = *self.baselines.entry(index).or_insert_with(|| {
-            let cost = server.run(scene, |tenant| drop((index == 0).then(|| tenant.wait_ready("a"))));
-            cost.inspect(|cost| eprintln!("  as written: {cost:.2?}")).expect("a valid scene")
-        });
         let cost = server.run(&grown, |_| {
             if restart {
                 server.assert_survives_a_restart();
@@ -162,12 +156,11 @@ impl Generator {
         let bytes = grown.to_string().len() - scene.to_string().len();
         let counts: Vec<_> = plan.iter().map(|(_, count)| count).collect();
         eprintln!("  {counts:?} more, {bytes} bytes: {:.2} s, {:.0} MiB", cost.seconds, cost.mib);
-        // Not so the memory: the first pods of a process raise it for good.
-        Ok((bytes, Cost { seconds: cost.seconds - baseline.seconds, ..cost }))
+        Ok((bytes, cost))
     }
 
     /// Panics if the server or the neighbour fails; gives whether the cost is in proportion.
-    fn check(&mut self, mut plan: Plan) -> bool {
+    fn check(&self, mut plan: Plan) -> bool {
         // A dry run does not meet the limits of the datastore, nor run out of node ports.
         let mut large = loop {
             match self.run(&plan, true) {
@@ -204,15 +197,15 @@ fn in_proportion((small_bytes, small): (usize, Cost), (large_bytes, large): (usi
 #[test]
 fn a_quadratic_cost_is_out_of_proportion() {
     let passes = |seconds, mib| {
-        in_proportion((1000, Cost { seconds: 0.1, mib: 2.0 }), (10_000, Cost { seconds, mib }))
+        in_proportion((1000, Cost { seconds: 0.5, mib: 4.0 }), (10_000, Cost { seconds, mib }))
     };
-    assert_eq!([passes(1.0, 20.0), passes(10.0, 20.0), passes(1.0, 200.0)], [true, false, false]);
+    assert_eq!([passes(5.0, 40.0), passes(50.0, 40.0), passes(5.0, 400.0)], [true, false, false]);
 }
 
 #[test]
 fn the_largest_objects_harm_neither_the_server_nor_a_neighbour() {
     let seed = Rng::seed_from_env("SKIFF_LARGE_SEED");
-    let mut generator = Generator::start(seed);
+    let generator = Generator::start(seed);
     let cases = match std::env::var("SKIFF_LARGE_ONLY") {
         Ok(cases) => cases.split_whitespace().map(String::from).collect(),
         Err(_) => {

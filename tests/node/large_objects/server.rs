@@ -15,7 +15,7 @@ const QUIET: (f64, Duration) = (0.06, Duration::from_millis(500));
 /// How often its threads are looked at in a period.
 const SAMPLES: u32 = 5;
 /// Work that goes on for more periods is not waited for; its cost so far counts.
-const MAX_PERIODS: usize = 60;
+const MAX_PERIODS: usize = 360;
 
 /// CPU seconds of Skiff and of the tools that it ran, and the rise of its anonymous memory.
 #[derive(Clone, Copy, Debug)]
