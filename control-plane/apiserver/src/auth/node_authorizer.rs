@@ -6,7 +6,7 @@ pub(crate) mod references;
 
 use std::sync::{Arc, LazyLock};
 
-use self::references::{PersistentVolume, Pod, read};
+use self::references::{PersistentVolume, of_pod, read};
 use super::{AuthorizerAttributes, PolicyRule};
 use crate::bootstrap_policy;
 use crate::cache::{Cache, Caches};
@@ -152,7 +152,7 @@ impl Nodes {
 
     /// Whether the graph has a path from an object to the node.
     fn is_related(&self, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
-        let any_pod = |refers: &dyn Fn(&Pod) -> bool| self.any_pod(node, namespace, refers);
+        let any_pod = || self.any_pod(node, resource, namespace, name);
         let names_node = |cache: &Cache| {
             let found = cache.known(name).and_then(|found| found.value().ok());
             found.is_some_and(|found| object::text(&found, "spec.nodeName") == node)
@@ -162,7 +162,7 @@ impl Nodes {
                 self.pods.known(&format!("{namespace}/{name}")).is_some_and(|pod| self.is_on(&pod, node))
             }
             "secrets" => {
-                any_pod(&|pod| pod.secrets().any(|secret| secret == name))
+                any_pod()
                     || self
                         .volumes
                         .all()
@@ -170,10 +170,7 @@ impl Nodes {
                         .filter_map(|volume| read::<PersistentVolume>(volume))
                         .any(|volume| volume.needs_secret(namespace, name) && self.is_claimed(node, &volume))
             }
-            "configmaps" => any_pod(&|pod| pod.config_maps().any(|config_map| config_map == name)),
-            "serviceaccounts" => any_pod(&|pod| pod.spec.service_account_name == name),
-            "persistentvolumeclaims" => any_pod(&|pod| pod.claims().any(|claim| claim == name)),
-            "resourceclaims" => any_pod(&|pod| pod.resource_claims().any(|claim| claim == name)),
+            "configmaps" | "serviceaccounts" | "persistentvolumeclaims" | "resourceclaims" => any_pod(),
             "persistentvolumes" | "volumeattachments" | "resourceslices" if !namespace.is_empty() => false,
             "persistentvolumes" => {
                 let volume = self.volumes.known(name).and_then(|volume| read(&volume));
@@ -187,23 +184,19 @@ impl Nodes {
 
     /// Whether a pod of the node uses the claim that a volume is bound to.
     fn is_claimed(&self, node: &str, volume: &PersistentVolume) -> bool {
-        volume.claim().is_some_and(|claim| {
-            self.any_pod(node, &claim.namespace, &|pod| pod.claims().any(|name| name == claim.name))
-        })
+        volume
+            .claim()
+            .is_some_and(|claim| self.any_pod(node, "persistentvolumeclaims", &claim.namespace, &claim.name))
     }
 
     fn is_on(&self, pod: &Stored, node: &str) -> bool {
         pod.fields().get(self.node_name_field).is_some_and(|name| **name == *node)
     }
 
-    /// Whether a pod of the node in this namespace has a matching reference. A mirror pod grants
-    /// nothing: the node wrote it.
-    fn any_pod(&self, node: &str, namespace: &str, refers: &dyn Fn(&Pod) -> bool) -> bool {
+    /// Whether a pod of the node refers to an object of its namespace.
+    fn any_pod(&self, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
+        let refers = |pod: &Arc<Stored>| self.is_on(pod, node) && pod.refers_to(resource, name, of_pod);
         // To the cache, no namespace means all of them.
-        !namespace.is_empty() && {
-            let pods = self.pods.within(namespace);
-            let mut own = pods.iter().filter(|pod| self.is_on(pod, node)).filter_map(|pod| read::<Pod>(pod));
-            own.any(|pod| !pod.is_mirror() && refers(&pod))
-        }
+        !namespace.is_empty() && self.pods.within(namespace).iter().any(refers)
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! Upstream: `cachingObject` in `k8s.io/apiserver/pkg/storage/cacher`.
 
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use serde_json::Value;
 use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
@@ -25,7 +28,12 @@ pub struct Stored {
     labels: Box<[(Box<str>, Box<str>)]>,
     controller: Option<Box<Controller>>,
     deleting: bool,
+    /// Sorted; see [`Stored::refers_to`].
+    references: OnceLock<Box<[Reference]>>,
 }
+
+/// The resource and name of another object in the same namespace.
+type Reference = (&'static str, Box<str>);
 
 /// An object's controller ownerReference.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,6 +102,7 @@ impl Stored {
         let mut labels: Box<[(Box<str>, Box<str>)]> = labels.collect();
         labels.sort_unstable();
         Ok(Stored {
+            references: OnceLock::new(),
             revision,
             fields,
             labels,
@@ -162,6 +171,18 @@ impl Stored {
         let mut value = self.value()?;
         object::set(&mut value, "resourceVersion", Some(revision.to_string().into()))?;
         Ok(Stored { revision, json: serialize(&value)?, ..self.clone() })
+    }
+
+    /// Whether it refers to an object. `list` gives all that it refers to, and is called once: a node asks for each
+    /// of a pod's Secrets, and decoding the pod every time would be quadratic.
+    pub(crate) fn refers_to(
+        &self,
+        resource: &str,
+        name: &str,
+        list: fn(&Stored) -> BTreeSet<Reference>,
+    ) -> bool {
+        let all = self.references.get_or_init(|| list(self).into_iter().collect());
+        all.binary_search_by(|(of, named)| (*of, &**named).cmp(&(resource, name))).is_ok()
     }
 
     /// Approximate memory use, in bytes.

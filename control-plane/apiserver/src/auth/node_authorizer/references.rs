@@ -1,7 +1,7 @@
 //! The API objects that pods and PersistentVolumes refer to: the edges of the Node authorizer's graph. The
 //! structs have only the fields that name one. Upstream: pkg/api/pod/util.go, pkg/api/v1/persistentvolume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -21,6 +21,19 @@ fn items<T>(list: &List<T>) -> std::slice::Iter<'_, T> {
 /// `None` for one that cannot be read, which then refers to nothing.
 pub(crate) fn read<T: DeserializeOwned>(stored: &Stored) -> Option<T> {
     serde_json::from_slice(stored.json()).ok()
+}
+
+/// By resource and name, what a pod grants its node. A mirror pod grants nothing: the node wrote it.
+pub(super) fn of_pod(stored: &Stored) -> BTreeSet<(&'static str, Box<str>)> {
+    let mut all = BTreeSet::new();
+    if let Some(pod) = read::<Pod>(stored).filter(|pod| !pod.is_mirror()) {
+        all.insert(("serviceaccounts", Box::<str>::from(pod.spec.service_account_name.as_str())));
+        all.extend(pod.secrets().map(|name| ("secrets", Box::<str>::from(name))));
+        all.extend(pod.config_maps().map(|name| ("configmaps", Box::<str>::from(name))));
+        all.extend(pod.claims().map(|name| ("persistentvolumeclaims", name.into_boxed_str())));
+        all.extend(pod.resource_claims().map(|name| ("resourceclaims", Box::<str>::from(name))));
+    }
+    all
 }
 
 /// Declares structs whose fields are camelCase and optional.
@@ -221,10 +234,14 @@ impl Pod {
 
     /// The ResourceClaims that it names, or that were generated for it.
     pub(crate) fn resource_claims(&self) -> impl Iterator<Item = &str> {
-        let named = items(&self.spec.resource_claims).filter_map(|claim| match claim.resource_claim_name {
-            Some(_) => Some(claim),
-            None => items(&self.status.resource_claim_statuses).find(|status| status.name == claim.name),
-        });
+        let statuses: BTreeMap<_, _> = items(&self.status.resource_claim_statuses)
+            .map(|status| (status.name.as_str(), status))
+            .collect();
+        let named =
+            items(&self.spec.resource_claims).filter_map(move |claim| match claim.resource_claim_name {
+                Some(_) => Some(claim),
+                None => statuses.get(claim.name.as_str()).copied(),
+            });
         let all = named.chain(&self.status.extended_resource_claim_status);
         all.filter_map(|claim| claim.resource_claim_name.as_deref())
     }
