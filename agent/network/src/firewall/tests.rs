@@ -45,7 +45,7 @@ fn what_leaves_the_cluster_or_enters_it_for_another_node_is_masqueraded() {
 
 #[test]
 fn pods_are_accepted_after_the_rules_of_ufw_and_before_its_default() {
-    let [node, pod, ..] = network();
+    let [node, pod, _remote, _outsider] = network();
     node.sh("for c in before after-logging reject; do iptables -N ufw-$c-input; iptables -A INPUT -j ufw-$c-input; done
              iptables -A ufw-before-input -p udp --dport 23 -j DROP
              iptables -A ufw-reject-input -j REJECT; iptables -P INPUT DROP");
@@ -87,8 +87,8 @@ const HOST_FIREWALL: &str = r#"
     table inet host {
       chain by-policy { type filter hook forward priority 0; policy drop; ip saddr 192.0.2.1 drop; }
       chain by-rule { type filter hook forward priority 5; counter reject; }
-      chain in { type filter hook input priority 0; policy drop; }
-      chain out { type filter hook output priority 0; policy drop; oifname lan accept; }
+      chain incoming { type filter hook input priority 0; policy drop; }
+      chain outgoing { type filter hook output priority 0; policy drop; oifname lan accept; }
       chain open { type filter hook forward priority 9; }
     }
 END
