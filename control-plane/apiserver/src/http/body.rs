@@ -10,10 +10,10 @@ use serde_json::Value;
 use skiff_apimachinery::limits;
 use skiff_schema::decode::{Document, Syntax};
 use skiff_schema::{FieldValidation, Gvk, Schema, Schemas, protobuf};
-use tokio::sync::Mutex;
 
 use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
-use crate::budget::{BODIES, UNMETERED};
+use super::pacing;
+use crate::budget::{BODIES, Share, UNMETERED};
 use crate::engine::check_kind;
 use crate::error::{Error, Result};
 use crate::offload;
@@ -22,22 +22,15 @@ use crate::request::RequestContext;
 /// Timeout for reading a body, since the request holds a seat meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Large bodies take turns, piece by piece. Decrypting a hundred at once would keep every worker busy, and each step
-/// of a health check or a heartbeat would queue behind them all.
-async fn pace() {
-    static TURN: Mutex<()> = Mutex::const_new(());
-    let _turn = TURN.lock().await;
-    tokio::task::yield_now().await;
-}
-
 /// Reads a whole request body.
 ///
 /// # Errors
 /// 413 if it is too large; 400 if the read fails; 504 on timeout; 429 if too many large bodies are buffered.
 pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
+    let mut share: Option<Result<Share>> = None;
     let read = async {
         let declared = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
-        let (mut buffer, mut length, mut share) = (Vec::new(), 0, None);
+        let (mut buffer, mut length) = (Vec::new(), 0);
         while let Some(frame) = body.frame().await {
             let frame = frame
                 .map_err(|error| Error::bad_request(format!("failed to read the request body: {error}")))?;
@@ -50,7 +43,8 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
                 // It never waits for a share: on HTTP/2 an unread body holds up the others of its connection.
                 let size = declared.unwrap_or(usize::MAX).min(limits::BYTES);
                 share.get_or_insert_with(|| BODIES.try_acquire(offload::flow().unwrap_or_default(), size));
-                pace().await;
+                let queue = if matches!(share, Some(Ok(_))) { &pacing::ACCEPTED } else { &pacing::REFUSED };
+                queue.wait().await;
             }
             match share {
                 // The rest is read and discarded, so that the client receives the response.
@@ -58,13 +52,16 @@ pub(crate) async fn read(mut body: Body) -> Result<Bytes> {
                 _ => buffer.extend_from_slice(piece),
             }
         }
-        Ok(match share.transpose()? {
+        Ok(match share.take().transpose()? {
             Some(share) => Arc::new(share).attach(buffer.into()),
             None => buffer.into(),
         })
     };
     let read = tokio::time::timeout(READ_TIMEOUT, read).await;
-    read.map_err(|_| Error::new(504, "Timeout", "timed out reading the request body"))?
+    read.map_err(|_| match share {
+        Some(Err(refused)) => refused,
+        _ => Error::new(504, "Timeout", "timed out reading the request body"),
+    })?
 }
 
 /// Estimates the memory needed to process a body.

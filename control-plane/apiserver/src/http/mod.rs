@@ -1,6 +1,6 @@
 //! The HTTP filter chain (authentication, impersonation, audit, flow control, authorization) and the handlers.
 //!
-//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `response`: parsing requests and encoding responses.
+//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `pacing`, `response`: parsing requests and encoding responses.
 //! * `handlers`, `watch`: the verbs of resources.
 //! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
 //! * `component_status`: the one resource that is computed on request.
@@ -31,6 +31,7 @@ mod non_persisted;
 mod non_resource;
 mod openapi;
 mod options;
+mod pacing;
 mod path;
 mod request_info;
 mod response;

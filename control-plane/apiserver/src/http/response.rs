@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::encode;
 use super::negotiate::{self, Media, ResponseFormat};
+use super::pacing::paced;
 use crate::budget::Share;
 use crate::error::Error;
 
@@ -44,14 +45,15 @@ pub(super) fn respond(code: u16, answer: ResponseFormat, text: impl Into<Body>) 
     plain(StatusCode::from_u16(code).unwrap_or(StatusCode::OK), answer.content_type(false), text)
 }
 
-/// Keeps a share until the last byte of a response is sent.
+/// Paces a response that has a share, and keeps that until the last byte is sent.
 pub(super) fn with_share(mut response: Response, share: Option<Share>) -> Response {
     let Some(share) = share.map(Arc::new) else { return response };
     if let Some(length) = response.body().size_hint().exact() {
         response.headers_mut().insert(CONTENT_LENGTH, length.into());
     }
-    response
-        .map(|body| Body::new(body.map_frame(move |frame| frame.map_data(|data| share.clone().attach(data)))))
+    response.map(|body| {
+        Body::new(paced(body).map_frame(move |frame| frame.map_data(|data| share.clone().attach(data))))
+    })
 }
 
 pub(super) fn add_warnings(response: &mut Response, warnings: &[String]) {
