@@ -147,10 +147,15 @@ impl Chain {
     async fn admit_dynamic(&self, listers: &dyn Listers, attrs: &mut MutableAttributes<'_>) -> Result<()> {
         // Built-in plugins change only pods and new objects.
         let may_change = attrs.operation == Operation::Create || attrs.attributes().written("Pod").is_some();
-        let snapshot =
-            |attrs: &MutableAttributes<'_>| attrs.object.as_deref().filter(|_| may_change).cloned();
-        let differs = |before: Option<Value>, attrs: &MutableAttributes<'_>| {
-            before.is_some_and(|before| Some(&before) != attrs.object.as_deref())
+        // As text, which is a fraction of a copy's size. It is parsed to rule out a mere change of order.
+        let snapshot = |attrs: &MutableAttributes<'_>| {
+            attrs.object.as_deref().filter(|_| may_change).and_then(|object| serde_json::to_vec(object).ok())
+        };
+        let differs = |before: Option<Vec<u8>>, attrs: &MutableAttributes<'_>| {
+            before != snapshot(attrs)
+                && before.is_some_and(|text| {
+                    serde_json::from_slice::<Value>(&text).ok().as_ref() != attrs.object.as_deref()
+                })
         };
         let before = snapshot(attrs);
         admit_all(&self.dynamic, listers, attrs).await?;

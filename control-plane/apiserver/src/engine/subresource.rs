@@ -54,13 +54,6 @@ impl Target {
 
     /// Merges the fields that this endpoint may write from `new` into `live`.
     pub(super) fn merge_into(&self, new: Value, live: &Value) -> Value {
-        let take = |paths: &[&str]| {
-            let mut whole = live.clone();
-            for path in paths {
-                copy(&new, &mut whole, path);
-            }
-            whole
-        };
         match self.part.as_ref().map(|part| part.part) {
             None => {
                 let mut new = new;
@@ -70,14 +63,14 @@ impl Target {
                 new
             }
             // The status subresource of a custom resource ignores metadata.
-            Some(SubresourceKind::Status) if self.resource.custom.is_some() => take(&["/status"]),
+            Some(SubresourceKind::Status) if self.resource.custom.is_some() => take(new, live, &["/status"]),
             Some(SubresourceKind::Status) if STATUS_IGNORES_METADATA.contains(&self.resource.builtin()) => {
-                take(&["/status"])
+                take(new, live, &["/status"])
             }
-            Some(SubresourceKind::Status) => take(&["/status", "/metadata"]),
-            Some(SubresourceKind::Approval) => take(&["/status/conditions", "/metadata"]),
-            Some(SubresourceKind::Finalize) => take(&["/spec/finalizers", "/metadata"]),
-            Some(SubresourceKind::EphemeralContainers) => take(&["/spec/ephemeralContainers"]),
+            Some(SubresourceKind::Status) => take(new, live, &["/status", "/metadata"]),
+            Some(SubresourceKind::Approval) => take(new, live, &["/status/conditions", "/metadata"]),
+            Some(SubresourceKind::Finalize) => take(new, live, &["/spec/finalizers", "/metadata"]),
+            Some(SubresourceKind::EphemeralContainers) => take(new, live, &["/spec/ephemeralContainers"]),
             Some(SubresourceKind::Scale) => {
                 let mut whole = live.clone();
                 // Zero replicas is omitted when encoded.
@@ -88,7 +81,7 @@ impl Target {
             }
             Some(SubresourceKind::Resize) => resized(&new, live),
             Some(SubresourceKind::Binding) => {
-                take(&["/spec/nodeName", "/status", "/metadata/annotations", "/metadata/labels"])
+                take(new, live, &["/spec/nodeName", "/status", "/metadata/annotations", "/metadata/labels"])
             }
             Some(SubresourceKind::Eviction | SubresourceKind::Token) => live.clone(),
         }
@@ -103,12 +96,31 @@ impl Target {
     }
 }
 
+/// `live` with what `new` has at these JSON pointers. No more than two copies of any part exist at a time.
+fn take(mut new: Value, live: &Value, paths: &[&str]) -> Value {
+    let parts: Vec<_> = paths.iter().map(|path| new.pointer_mut(path).map(Value::take)).collect();
+    drop(new);
+    let kept = live.as_object().into_iter().flatten().map(|(name, value)| {
+        let is_replaced = paths.iter().any(|path| path.strip_prefix('/') == Some(name.as_str()));
+        (name.clone(), if is_replaced { Value::Null } else { value.clone() })
+    });
+    let mut whole = Value::Object(kept.collect());
+    for (path, part) in paths.iter().zip(parts) {
+        put(part, &mut whole, path);
+    }
+    whole
+}
+
 /// Copies the value at a JSON pointer; removes it from `to` if `from` lacks it.
 fn copy(from: &Value, to: &mut Value, path: &str) {
+    put(from.pointer(path).cloned(), to, path);
+}
+
+fn put(value: Option<Value>, to: &mut Value, path: &str) {
     let (parent, field) = path.rsplit_once('/').unwrap_or(("", path));
     let Some(to) = to.pointer_mut(parent) else { return };
-    match (from.pointer(path), to.as_object_mut()) {
-        (Some(value), Some(to)) => drop(to.insert(field.to_owned(), value.clone())),
+    match (value, to.as_object_mut()) {
+        (Some(value), Some(to)) => drop(to.insert(field.to_owned(), value)),
         (None, Some(to)) => drop(to.shift_remove(field)),
         _ => {}
     }

@@ -106,7 +106,7 @@ impl Engine {
         kv: &KeyValue,
     ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
-        let live = self.live(target, kv)?;
+        let mut live = self.live(target, kv)?;
         let subresource = target.part.as_ref().map(|part| part.part);
         let mut new = match subresource {
             Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
@@ -131,7 +131,13 @@ impl Engine {
             && !self.storage.is_stale(storage_prefix(&target.resource)?, &target.key()).await?;
         let tried = match is_unchanged {
             true => Ok(UpdateOutcome::Done(target.view(&live))),
-            false => self.write(ctx, target, new, kv).await,
+            false => {
+                // The watch cache decodes the result meanwhile, and only a Service has allocations to release.
+                if resource.builtin() != "Service" {
+                    live = Value::Null;
+                }
+                self.write(ctx, target, new, kv).await
+            }
         };
         match &tried {
             // After a timeout the update may have been committed and use its allocations.

@@ -96,6 +96,7 @@ impl Element {
     pub(super) fn key(fields: impl Iterator<Item = (String, Value)>) -> Self {
         let mut fields: Vec<_> = fields.map(|(name, value)| (name, Single(value))).collect();
         fields.sort();
+        fields.shrink_to_fit();
         Element::Key(fields)
     }
 

@@ -103,8 +103,8 @@ pub fn track(
     if managers.0.is_empty() && live.is_some() {
         return Ok(());
     }
-    let old = live.map_or_else(|| nothing(schema), without_managers);
-    update(&old, new, schema, writer, &mut managers);
+    // The copy is gone before the entries, which are as large, are written.
+    update(&live.map_or_else(|| nothing(schema), without_managers), new, schema, writer, &mut managers);
     managers.write(new);
     check_limits(live, new)
 }

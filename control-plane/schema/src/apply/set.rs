@@ -8,12 +8,48 @@ use serde_json::{Map, Value};
 use skiff_apimachinery::limits::{self, quoted};
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 /// A set of fields, as `fieldsV1` writes it.
 ///
 /// A field that holds others may be in the set itself, or only some of those.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FieldSet(BTreeMap<Element, Node>);
+pub struct FieldSet(Children);
+
+/// Copied on write, so that a union or a difference shares all that it does not change.
+#[derive(Clone, Debug, Default)]
+struct Children(Option<Arc<BTreeMap<Element, Node>>>);
+
+impl Deref for Children {
+    type Target = BTreeMap<Element, Node>;
+
+    fn deref(&self) -> &Self::Target {
+        static EMPTY: BTreeMap<Element, Node> = BTreeMap::new();
+        self.0.as_deref().unwrap_or(&EMPTY)
+    }
+}
+
+impl DerefMut for Children {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        Arc::make_mut(self.0.get_or_insert_default())
+    }
+}
+
+impl PartialEq for Children {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Children {}
+
+impl FromIterator<(Element, Node)> for Children {
+    fn from_iter<I: IntoIterator<Item = (Element, Node)>>(nodes: I) -> Self {
+        let nodes: BTreeMap<_, _> = nodes.into_iter().collect();
+        Children((!nodes.is_empty()).then(|| Arc::new(nodes)))
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Node {
@@ -50,9 +86,10 @@ impl Builder {
     pub(super) fn leave(&mut self, element: &Element) {
         let child = mem::replace(&mut self.current, self.parents.pop().unwrap_or_default());
         if child.useful() {
+            let below = self.current.below.share(element, child.below);
             let known = self.current.below.0.entry(element.clone()).or_default();
             known.member |= child.member;
-            known.below = child.below.union(&known.below);
+            known.below = below.union(&known.below);
         }
     }
 
@@ -70,15 +107,27 @@ impl FieldSet {
         for (key, below) in fields.iter().filter(|(key, _)| *key != ".") {
             let Some(element) = Element::read(key).map_err(|reason| wrong(&reason))? else { continue };
             let member = below.as_object().is_some_and(|below| below.is_empty() || below.contains_key("."));
-            set.0.insert(element, Node { member, below: Self::from_fields_v1(below)? });
+            let below = set.share(&element, Self::from_fields_v1(below)?);
+            set.0.insert(element, Node { member, below });
         }
         Ok(set)
+    }
+
+    /// `below`, or the equal set of the child before `element`: the items of a long list mostly have the same fields.
+    fn share(&self, element: &Element, below: Self) -> Self {
+        if below.is_empty() {
+            return below;
+        }
+        match self.0.range::<Element, _>(..element).next_back() {
+            Some((_, before)) if before.below == below => before.below.clone(),
+            _ => below,
+        }
     }
 
     /// Writes `fieldsV1`.
     pub fn to_fields_v1(&self) -> Value {
         let mut fields = Map::with_capacity(self.0.len());
-        for (element, node) in &self.0 {
+        for (element, node) in &*self.0 {
             let mut below = Map::new();
             if node.member && !node.below.is_empty() {
                 below.insert(".".into(), Value::Object(Map::new()));
@@ -99,10 +148,7 @@ impl FieldSet {
     /// Adds a field; the object as a whole is no field.
     fn insert(&mut self, path: &[Element]) {
         let Some((first, rest)) = path.split_first() else { return };
-        let node = match self.0.get_mut(first) {
-            Some(node) => node,
-            None => self.0.entry(first.clone()).or_default(),
-        };
+        let node = self.0.entry(first.clone()).or_default();
         if rest.is_empty() { node.member = true } else { node.below.insert(rest) }
     }
 
@@ -126,7 +172,10 @@ impl FieldSet {
     }
 
     pub(super) fn union(mut self, other: &Self) -> Self {
-        for (element, theirs) in &other.0 {
+        if self.is_empty() {
+            return other.clone();
+        }
+        for (element, theirs) in &*other.0 {
             let ours = self.0.entry(element.clone()).or_default();
             ours.member |= theirs.member;
             ours.below = mem::take(&mut ours.below).union(&theirs.below);
@@ -191,12 +240,30 @@ impl FieldSet {
     }
 
     fn collect_leaves(&self, parent: &str, leaves: &mut Vec<String>) {
-        for (element, node) in &self.0 {
+        for (element, node) in &*self.0 {
             if leaves.len() == limits::CAUSES {
                 return;
             }
             let path = quoted(format_args!("{parent}{element}"));
             if node.below.is_empty() { leaves.push(path) } else { node.below.collect_leaves(&path, leaves) }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn equal_items_share_their_fields_until_one_changes() {
+        let read = |fields: Value| FieldSet::from_fields_v1(&fields).unwrap();
+        let set = read(json!({"f:a": {"f:x": {}}, "f:b": {"f:x": {}}}));
+        let below: Vec<_> = set.0.values().map(|node| &*node.below.0).collect();
+        assert!(std::ptr::eq(below[0], below[1]));
+        let more = set.clone().union(&read(json!({"f:b": {"f:y": {}}})));
+        assert_eq!(more.to_fields_v1(), json!({"f:a": {"f:x": {}}, "f:b": {"f:x": {}, "f:y": {}}}));
+        assert_eq!(more.difference(&set).to_fields_v1(), json!({"f:b": {"f:y": {}}}));
     }
 }
