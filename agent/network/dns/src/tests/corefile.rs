@@ -49,7 +49,8 @@ closed.test:53, dns://other.test,
 open.test {
     forward . /etc/resolv.conf
     hosts { 192.0.2.6 nas.open.test
-        fallthrough }
+        fallthrough
+    }
 }
 self.test {
     rewrite name regex (.*)\.self\.test {1}.shop.svc.cluster.local
