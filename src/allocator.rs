@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use skiff_kube::memory;
 use tikv_jemalloc_ctl::{Access, AsName, Result, arenas, background_thread, max_background_threads};
 
@@ -27,8 +28,7 @@ pub(crate) fn purge_under_pressure() -> std::io::Result<()> {
             let headroom =
                 (memory::limit() / PRESSURE_DIVISOR).saturating_sub(anonymous_bytes().unwrap_or(0));
             if headroom == 0 {
-                // An arena that no thread has used yet has no settings.
-                (0..arenas::narenas::read().unwrap_or(0)).for_each(|arena| _ = purge(arena));
+                purge_all();
             }
             std::thread::sleep(
                 Duration::from_secs_f64(headroom as f64 / BYTES_PER_SECOND).clamp(MIN_INTERVAL, MAX_INTERVAL),
@@ -36,6 +36,16 @@ pub(crate) fn purge_under_pressure() -> std::io::Result<()> {
         }
     };
     std::thread::Builder::new().name("skiff-purge".to_owned()).spawn(run).map(drop)
+}
+
+/// Returns the freed memory of all arenas now, unless another thread is doing so.
+pub(crate) fn purge_all() {
+    // Two at once could each restore the other's decay time of zero.
+    static PURGING: Mutex<()> = Mutex::new(());
+    if let Some(_purging) = PURGING.try_lock() {
+        // An arena that no thread has used yet has no settings.
+        (0..arenas::narenas::read().unwrap_or(0)).for_each(|arena| _ = purge(arena));
+    }
 }
 
 fn anonymous_bytes() -> Option<u64> {

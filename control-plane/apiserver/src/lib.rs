@@ -61,5 +61,6 @@ mod webhook;
 pub use client::Client;
 pub use engine::{Network, Ranges};
 pub use flowcontrol::SEATS;
+pub use offload::set_allocator_purge;
 pub use server::{ApiServer, Config, Options};
 pub use webhook::FrontProxy;

@@ -6,7 +6,7 @@
 //! Upstream has no counterpart: Go preempts goroutines.
 
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -30,6 +30,16 @@ pub(crate) const EXPANDS: usize = 128 << 20;
 pub(crate) const PER_BYTE: usize = 16;
 /// A write has about this many decoded copies of its object, where a read has one.
 const WRITE_COPIES: usize = 3;
+/// Freed memory is returned to the kernel before and after a request of this estimate.
+const PURGES: usize = 32 << 20;
+
+static PURGE: OnceLock<fn()> = OnceLock::new();
+
+/// Sets the function that makes the allocator return freed memory. Each very large request runs on another thread,
+/// whose arena cannot reuse what the one before has freed. Only the first call counts.
+pub fn set_allocator_purge(purge: fn()) {
+    let _ = PURGE.set(purge);
+}
 
 tokio::task_local! {
     static REQUEST: Arc<Mutex<Account>>;
@@ -45,6 +55,8 @@ struct Account {
     /// Of [`RESPONSES`], and the bytes that it stands for.
     held: Option<Share>,
     held_bytes: usize,
+    /// Whether its estimate reaches [`PURGES`].
+    purges: bool,
 }
 
 #[derive(Default)]
@@ -93,12 +105,21 @@ pub(crate) async fn run<T: Send + 'static>(request: impl Future<Output = T> + Se
     };
     // A client disconnect drops this future, and with it the sender.
     let (_waiting, abandoned) = oneshot::channel::<()>();
+    let purges = account.lock().purges;
+    let purge = move || {
+        if purges && let Some(purge) = PURGE.get() {
+            purge();
+        }
+    };
     let moved = tokio::task::spawn_blocking(move || {
         let _share = share;
-        match Handle::current().block_on(future::select(abandoned, request)) {
+        purge();
+        let answer = match Handle::current().block_on(future::select(abandoned, request)) {
             Either::Left(_) => None,
             Either::Right((answer, _)) => Some(answer),
-        }
+        };
+        purge();
+        answer
     });
     moved.await.ok().flatten().ok_or_else(|| Error::internal("the request was not completed"))
 }
@@ -153,7 +174,10 @@ pub(crate) async fn reserve_heavy(memory: usize) -> Result<()> {
         // Its response can no longer be refused once it has written.
         hold((memory / PER_BYTE).min(skiff_apimachinery::limits::BYTES))?;
     }
-    account(|account| (account.phase, account.small) = (Phase::Leaving(share), None));
+    account(|account| {
+        (account.phase, account.small) = (Phase::Leaving(share), None);
+        account.purges = memory >= PURGES;
+    });
     tokio::task::yield_now().await;
     Ok(())
 }
