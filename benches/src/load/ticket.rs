@@ -5,7 +5,7 @@
 //! number. So a backlog is one number, however long it is, and each request in it counts from
 //! when it was due.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
@@ -27,6 +27,9 @@ pub(crate) struct Ticket {
 pub(crate) struct Tickets {
     pace: Pace,
     start: Instant,
+    warmed_up: Instant,
+    /// A request was due after the warm-up. Until then a closed loop goes on, however slow the server is.
+    has_measured: AtomicBool,
     end: Instant,
     /// When even those that are due are not made any more.
     last_call: Instant,
@@ -51,7 +54,18 @@ impl Tickets {
         };
         let end = start + time;
         let (next, permits) = (AtomicU64::new(0), Semaphore::new(0));
-        Self { pace: plan.pace, start, end, last_call: end + patience, count, next, permits }
+        let (warmed_up, has_measured) = (start + plan.warm_up, AtomicBool::new(false));
+        Self {
+            pace: plan.pace,
+            start,
+            warmed_up,
+            has_measured,
+            end,
+            last_call: end + patience,
+            count,
+            next,
+            permits,
+        }
     }
 
     /// The next one of a client that was free since `free`.
@@ -64,7 +78,9 @@ impl Tickets {
                     // The timer ticks in milliseconds: it is late, and not the server.
                     due = Instant::now();
                 }
-                let number = (due < self.end).then(|| self.next.fetch_add(1, Ordering::Relaxed))?;
+                let is_first = due >= self.warmed_up && !self.has_measured.swap(true, Ordering::Relaxed);
+                let number =
+                    (is_first || due < self.end).then(|| self.next.fetch_add(1, Ordering::Relaxed))?;
                 (number < self.count).then_some(Ticket { number, due })
             }
             Pace::Open(rate) => {
@@ -120,6 +136,16 @@ mod tests {
         let expected: Vec<_> = (0..200).map(|n| (n, Duration::from_secs_f64(n as f64 / 10_000.0))).collect();
         assert_eq!(taken, expected);
         assert_eq!(tickets.missed(200), 0);
+    }
+
+    #[tokio::test]
+    async fn a_warm_up_request_that_outlasts_the_run_is_followed_by_a_measured_one() {
+        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let tickets =
+            Tickets::new(&Plan { warm_up: second, duration: second, ..Plan::default() }, start, second);
+        assert!(tickets.next(start).await.is_some());
+        assert!(tickets.next(start + 3 * second).await.is_some());
+        assert!(tickets.next(start + 6 * second).await.is_none());
     }
 
     #[tokio::test]
