@@ -117,7 +117,9 @@ fn killall_ends_a_server_whose_binary_was_replaced_and_data_goes_with_the_last_s
         test -e /opt/data/server/token"
     );
     machine.sh(&script).ok();
-    assert!(machine.asked().ends_with("systemctl stop skiff\n"));
+    // The server itself asks whether the host is shutting down.
+    let asked = machine.asked().replace("systemctl is-system-running\n", "");
+    assert!(asked.ends_with("systemctl stop skiff\n"), "{asked}");
 
     machine.sh("skiff-uninstall.sh && rm -rf /opt/data/node && rmdir /opt/data/others /opt/data /opt").ok();
     assert_eq!(machine.files(), before);
