@@ -59,7 +59,7 @@ fn the_faults_of_an_agent_are_reported_on_every_host_until_they_end() {
     eventually("the agent reports its deletion", || {
         let output = agent.host.command(SKIFF).arg("status").output().unwrap();
         let page = String::from_utf8_lossy(&output.stdout);
-        require(output.status.code() == Some(1) && page.contains("was deleted"), &page)
+        require(output.status.code() == Some(3) && page.contains("was deleted"), &page)
     });
     // It has lost its tunnel, and is no longer a part of the cluster.
     report([cluster.server()], &[]);
