@@ -50,7 +50,11 @@ fn a_node_with_configuration_files_private_mounts_and_an_external_cloud_provider
     );
 
     // The extended resource makes the kubelet write the status after the provider has.
-    let addresses = json!([{"type": "InternalIP", "address": node.host.address()}, {"type": "ExternalIP", "address": "10.77.0.200"}]);
+    let addresses = json!([
+        {"type": "InternalIP", "address": node.host.address()},
+        {"type": "ExternalIP", "address": "10.77.0.200"},
+        {"type": "Hostname", "address": node.name()},
+    ]);
     ns.api.patch(
         &format!("{}/status", node.path()),
         &json!({"status": {"addresses": addresses, "capacity": {"example.com/a": "1"}}}),
@@ -58,6 +62,7 @@ fn a_node_with_configuration_files_private_mounts_and_an_external_cloud_provider
     let object =
         cluster.wait_node(node, "is updated", |node| node["status"]["allocatable"]["example.com/a"] == "1");
     assert_eq!(object["status"]["addresses"], addresses);
+    ns.api.patch(&node.path(), &json!({"spec": {"taints": null}}));
 
     let plugin = "
         securityContext: {sysctls: [{name: net.ipv4.ip_forward, value: '1'}]}
