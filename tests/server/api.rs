@@ -164,7 +164,8 @@ fn kubectl_rolls_out_and_back() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
     let mut host = lab.host(1);
-    host.start(&[]);
+    // The node sends no heartbeats.
+    host.start(&["--kube-controller-manager-arg=node-monitor-grace-period=1h"]);
     host.ready();
     assert_eq!(good(&host, "apply -f -", NODE), "node/n1 created");
     good(&host, "apply -f -", DEPLOYMENT);
