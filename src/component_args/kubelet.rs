@@ -98,10 +98,12 @@ impl KubeletArgs {
                 warnings.push(format!("{place} has no effect: Skiff does not support it"));
             }
         }
+        // A bad flag must not hide the warnings about later ones.
+        let mut outcome = Ok(());
         for text in texts {
-            args.take(&text, warnings)?;
+            outcome = outcome.and(args.take(&text, warnings));
         }
-        Ok(args)
+        outcome.map(|()| args)
     }
 
     fn take(&mut self, text: &str, warnings: &mut Vec<String>) -> Result<(), KubeletArgsError> {
