@@ -38,6 +38,27 @@ struct BoundObjectReference {
     uid: String,
 }
 
+/// What a token needs of the object that it is bound to. The rest, which may be large, is skipped.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BoundObject {
+    metadata: BoundMetadata,
+    spec: BoundSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BoundMetadata {
+    uid: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct BoundSpec {
+    service_account_name: String,
+    node_name: String,
+}
+
 fn spec<T: DeserializeOwned + Default>(body: &Value) -> Result<T> {
     let spec =
         Option::<T>::deserialize(&body["spec"]).map_err(|_| Error::bad_request("spec is malformed"))?;
@@ -152,27 +173,28 @@ impl ApiServer {
         if name.is_empty() || name.contains('/') {
             return Err(Error::bad_request("spec.boundObjectRef.name must be the name of an object"));
         }
-        let found = self.engine.get(&self.target("", plural, namespace, name)?, false).await?.value()?;
-        if plural == "pods" && object::text(&found, "spec.serviceAccountName") != token.account.name {
+        let found = self.engine.get(&self.target("", plural, namespace, name)?, false).await?;
+        let found: BoundObject = serde_json::from_slice(found.json()).map_err(Error::internal)?;
+        if plural == "pods" && found.spec.service_account_name != token.account.name {
             return Err(Error::bad_request(format!(
                 "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
                 token.account.name
             )));
         }
-        if !given.is_empty() && *given != uid(&found) {
+        if !given.is_empty() && *given != found.metadata.uid {
             let why = format!(
                 "the UID in the bound object reference ({given}) does not match the UID in record. The object might \
                  have been deleted and then recreated"
             );
             return Err(conflict(kind, name, &why));
         }
-        let bound = Some(Bound { name: name.clone(), uid: uid(&found) });
+        let bound = Some(Bound { name: name.clone(), uid: found.metadata.uid });
         match plural {
             "nodes" => token.node = bound,
             "secrets" => token.secret = bound,
             _ => token.pod = bound,
         }
-        let node = object::text(&found, "spec.nodeName");
+        let node = found.spec.node_name.as_str();
         if token.pod.is_some() && !node.is_empty() {
             // A pod may name a node that is not registered; its token then has the name alone.
             let uid = match self.engine.get(&self.target("", "nodes", "", node)?, true).await {
