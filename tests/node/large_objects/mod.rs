@@ -127,7 +127,8 @@ impl Generator {
         let growths: Vec<_> =
             fields.iter().map(|field| self.growth(field, &fields)).collect::<Option<_>>()?;
         let alone = |growth: &Growth| {
-            (growth.clone(), largest(BYTES, |count| self.is_accepted(&vec![(growth.clone(), count)])))
+            let bound = if growth.is_string() { BYTES } else { number("SKIFF_LARGE_ITEMS", BYTES) };
+            (growth.clone(), largest(bound, |count| self.is_accepted(&vec![(growth.clone(), count)])))
         };
         let together = |growths: &[Growth]| {
             let plan: Plan = growths.iter().map(alone).collect();
