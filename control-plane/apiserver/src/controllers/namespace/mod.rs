@@ -158,6 +158,8 @@ impl ApiServer {
         if finalizers.is_none_or(|finalizers| !finalizers.contains(&FINALIZER.into())) {
             return Ok(true);
         }
+        // Another server or a user may finish the deletion meanwhile, and the name be used again.
+        let uid = found["metadata"]["uid"].clone();
         let registry = self.registry();
         let pods = registry.get("", "v1", "pods").into_iter();
         // Each resource once: in its storage version, or in another where that is not served.
@@ -172,7 +174,7 @@ impl ApiServer {
         let resources: Vec<&Arc<Resource>> = pods.chain(registry.iter().filter(is_cleared)).collect();
         let mut remaining = RemainingContent::default();
         for resource in resources {
-            remaining.add(resource, &self.delete_all_in(resource, &namespace.name).await?)?;
+            remaining.add(resource, &self.delete_all_in(resource, namespace, &uid).await?)?;
             // Pods' dependencies must outlive them.
             if resource.builtin() == "Pod" && !remaining.is_empty() {
                 break;
@@ -184,7 +186,7 @@ impl ApiServer {
             }
         }
         if !remaining.is_empty() {
-            return self.update_namespace_conditions(namespace, remaining).await.map(|()| false);
+            return self.update_namespace_conditions(namespace, uid, remaining).await.map(|()| false);
         }
         let part = namespace
             .resource
@@ -193,8 +195,10 @@ impl ApiServer {
             .find(|part| part.part == SubresourceKind::Finalize)
             .cloned();
         let target = Target { part, ..namespace.clone() };
-        let change = Change::edit(|namespace| {
-            if let Some(finalizers) = namespace["spec"]["finalizers"].as_array_mut() {
+        let change = Change::edit(move |namespace| {
+            if namespace["metadata"]["uid"] == uid
+                && let Some(finalizers) = namespace["spec"]["finalizers"].as_array_mut()
+            {
                 finalizers.retain(|finalizer| finalizer != FINALIZER);
             }
             Ok(())
@@ -206,10 +210,13 @@ impl ApiServer {
     async fn update_namespace_conditions(
         &self,
         namespace: &Target,
+        uid: Value,
         remaining: RemainingContent,
     ) -> Result<()> {
         let change = Change::edit(move |namespace| {
-            namespace["status"]["conditions"] = remaining.conditions(&namespace["status"]["conditions"]);
+            if namespace["metadata"]["uid"] == uid {
+                namespace["status"]["conditions"] = remaining.conditions(&namespace["status"]["conditions"]);
+            }
             Ok(())
         });
         self.engine
@@ -218,13 +225,22 @@ impl ApiServer {
             .map(drop)
     }
 
-    /// Deletes all objects of a resource in a namespace; returns those that remain.
-    async fn delete_all_in(&self, resource: &Arc<Resource>, namespace: &str) -> Result<Listed> {
-        let query = ListQuery::newest(Selector::new(resource, namespace, "", "")?);
+    /// Deletes all objects of a resource in a namespace, unless its UID has changed; returns those that remain.
+    async fn delete_all_in(
+        &self,
+        resource: &Arc<Resource>,
+        namespace: &Target,
+        uid: &Value,
+    ) -> Result<Listed> {
+        let query = ListQuery::newest(Selector::new(resource, &namespace.name, "", "")?);
         let one = ListQuery { limit: 1, ..query.clone() };
         let mut unreadable = Vec::new();
         let found = self.engine.list_reporting_unreadable(resource, &one, &mut unreadable).await?;
         if found.objects.is_empty() && unreadable.is_empty() {
+            return Ok(found);
+        }
+        let current = self.engine.get(namespace, false).await?.value()?;
+        if current["metadata"]["uid"] != *uid {
             return Ok(found);
         }
         let options =
