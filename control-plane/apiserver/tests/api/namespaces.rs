@@ -1,8 +1,12 @@
 //! What every namespace has, and how one goes.
 
+use axum::Router;
+use bytes::Bytes;
 use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::client::Server;
+use crate::{program, webhooks};
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 
@@ -61,4 +65,51 @@ async fn what_waits_in_a_namespace_keeps_nothing_else_there() {
     server.delete("/api/v1/namespaces/spare", json!({})).await.good();
     while server.get(&format!("{secrets}/free")).await.code != 404 {}
     assert_eq!(server.get(&format!("{maps}/held")).await.code, 200);
+}
+
+#[tokio::test]
+async fn a_slow_deletion_spares_a_new_namespace_of_the_same_name() {
+    let server = Server::start().await;
+    server.run();
+    let create_reconciled = async |name: &str| {
+        let mut accounts = server.watch(&format!("{NAMESPACES}/{name}/serviceaccounts?watch=1")).await;
+        server.post(NAMESPACES, json!({"metadata": {"name": name}})).await.good();
+        accounts.told().await
+    };
+    create_reconciled("a").await;
+    let path = format!("{NAMESPACES}/a");
+    let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    server.post(&format!("{path}/pods"), pod).await.good();
+
+    // The webhook holds up the controller at the pod. It refuses dry runs, which shows that it is in force.
+    let (hold, mut held) = mpsc::unbounded_channel();
+    let reviews = Router::new().fallback(move |body: Bytes| async move {
+        let mut review: Value = serde_json::from_slice(&body).unwrap();
+        let allowed = review["request"]["dryRun"] != true;
+        if allowed {
+            let (resume, resumed) = oneshot::channel::<()>();
+            hold.send(resume).unwrap();
+            resumed.await.unwrap();
+        }
+        review["response"] = json!({"uid": review["request"]["uid"], "allowed": allowed});
+        review.to_string()
+    });
+    let (address, authority) = program::start(&["127.0.0.1"], reviews).await;
+    let rule =
+        json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["DELETE"], "resources": ["pods"]});
+    let more = json!({"rules": [rule], "matchConditions": [], "timeoutSeconds": 30});
+    webhooks::register(&server, "validating", &format!("https://{address}/"), &authority, more).await.good();
+    while server.delete(&format!("{path}/pods/p"), json!({"dryRun": ["All"]})).await.code < 400 {}
+    server.delete(&path, json!({})).await.good();
+    let resume = held.recv().await.unwrap();
+
+    // As another server does when it is done.
+    server.put(&format!("{path}/finalize"), &json!({"metadata": {"name": "a"}})).await.good();
+    let new = server.post(NAMESPACES, json!({"metadata": {"name": "a"}})).await.good();
+    while server.post(&format!("{path}/secrets"), json!({"metadata": {"name": "new"}})).await.code == 403 {}
+    resume.send(()).unwrap();
+    // The controller takes one namespace at a time.
+    create_reconciled("b").await;
+    server.get(&format!("{path}/secrets/new")).await.good();
+    assert_eq!(server.get(&path).await.good(), new);
 }

@@ -28,7 +28,7 @@ pub(crate) async fn program(answer: fn(&Value) -> Value) -> (String, String) {
     (format!("https://{address}/review"), authority)
 }
 
-async fn register(
+pub(crate) async fn register(
     server: &Server,
     kind: &str,
     url: &str,

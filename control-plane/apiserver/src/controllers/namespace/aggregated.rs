@@ -3,6 +3,7 @@
 use axum::http::Method;
 use serde_json::Value;
 
+use super::Terminating;
 use crate::aggregation::ApiService;
 use crate::auth::User;
 use crate::error::Result;
@@ -27,7 +28,11 @@ impl ApiServer {
     /// # Errors
     /// A backend that advertised such resources is unavailable. One that never did, such as the metrics API, does
     /// not block the deletion.
-    pub(crate) async fn delete_aggregated_content(&self, namespace: &str) -> Result<Vec<(String, i64)>> {
+    pub(super) async fn delete_aggregated_content(
+        &self,
+        terminating: &Terminating,
+    ) -> Result<Vec<(String, i64)>> {
+        let namespace = &terminating.target.name;
         let api_services = self.api_services.borrow().clone();
         let mut left = Vec::new();
         for api_service in api_services.iter() {
@@ -36,6 +41,7 @@ impl ApiServer {
                 if self.count_objects(&path).await? == 0 {
                     continue;
                 }
+                self.check_terminating(terminating).await?;
                 self.ask(&User::server(), Method::DELETE, &path).await?;
                 let count = self.count_objects(&path).await?;
                 left.extend((count > 0).then(|| (format!("{name}.{}", api_service.group), count)));

@@ -1,7 +1,8 @@
 //! The namespace controller: deletes the content of terminating namespaces, pods first. It also gives every
 //! namespace its `default` ServiceAccount and the `kube-root-ca.crt` ConfigMap.
 //!
-//! It is driven by watches. Several servers may run it at once, since every step is idempotent.
+//! It is driven by watches. Several servers may run it at once, since every step is idempotent. One that lags may
+//! find a new namespace under the name, so each write is conditional on a UID.
 //!
 //! Upstream: `namespace`, `serviceaccount` and `certificates/rootcacertpublisher` in `pkg/controller`.
 
@@ -37,6 +38,22 @@ const FINALIZER: &str = "kubernetes";
 const MAX_LISTED: usize = 500;
 /// The ConfigMap that publishes the root CA.
 const ROOT_CA_CONFIG_MAP: &str = "kube-root-ca.crt";
+
+/// A namespace whose content is being deleted.
+struct Terminating {
+    target: Target,
+    uid: String,
+}
+
+impl Terminating {
+    /// A conflict if `namespace` is another one of the same name.
+    fn check(&self, namespace: &Value) -> Result<()> {
+        match object::text(namespace, "metadata.uid") == self.uid {
+            true => Ok(()),
+            false => Err(Error::modified(&self.target.resource, &self.target.name)),
+        }
+    }
+}
 
 /// The backoff shared by all requeued namespaces.
 struct Requeue {
@@ -158,8 +175,8 @@ impl ApiServer {
         if finalizers.is_none_or(|finalizers| !finalizers.contains(&FINALIZER.into())) {
             return Ok(true);
         }
-        // Another server or a user may finish the deletion meanwhile, and the name be used again.
-        let uid = found["metadata"]["uid"].clone();
+        let terminating =
+            Terminating { target: namespace.clone(), uid: object::text(found, "metadata.uid").to_owned() };
         let registry = self.registry();
         let pods = registry.get("", "v1", "pods").into_iter();
         // Each resource once: in its storage version, or in another where that is not served.
@@ -174,19 +191,19 @@ impl ApiServer {
         let resources: Vec<&Arc<Resource>> = pods.chain(registry.iter().filter(is_cleared)).collect();
         let mut remaining = RemainingContent::default();
         for resource in resources {
-            remaining.add(resource, &self.delete_all_in(resource, namespace, &uid).await?)?;
+            remaining.add(resource, &self.delete_all_in(resource, &terminating).await?)?;
             // Pods' dependencies must outlive them.
             if resource.builtin() == "Pod" && !remaining.is_empty() {
                 break;
             }
         }
         if remaining.is_empty() {
-            for (resource, count) in self.delete_aggregated_content(&namespace.name).await? {
+            for (resource, count) in self.delete_aggregated_content(&terminating).await? {
                 remaining.keep(resource, count);
             }
         }
         if !remaining.is_empty() {
-            return self.update_namespace_conditions(namespace, uid, remaining).await.map(|()| false);
+            return self.update_namespace_conditions(terminating, remaining).await.map(|()| false);
         }
         let part = namespace
             .resource
@@ -196,9 +213,8 @@ impl ApiServer {
             .cloned();
         let target = Target { part, ..namespace.clone() };
         let change = Change::edit(move |namespace| {
-            if namespace["metadata"]["uid"] == uid
-                && let Some(finalizers) = namespace["spec"]["finalizers"].as_array_mut()
-            {
+            terminating.check(namespace)?;
+            if let Some(finalizers) = namespace["spec"]["finalizers"].as_array_mut() {
                 finalizers.retain(|finalizer| finalizer != FINALIZER);
             }
             Ok(())
@@ -209,43 +225,54 @@ impl ApiServer {
     /// Reports the remaining content in the namespace's conditions.
     async fn update_namespace_conditions(
         &self,
-        namespace: &Target,
-        uid: Value,
+        terminating: Terminating,
         remaining: RemainingContent,
     ) -> Result<()> {
+        let target = terminating.target.clone().with_subresource("status");
         let change = Change::edit(move |namespace| {
-            if namespace["metadata"]["uid"] == uid {
-                namespace["status"]["conditions"] = remaining.conditions(&namespace["status"]["conditions"]);
-            }
+            terminating.check(namespace)?;
+            namespace["status"]["conditions"] = remaining.conditions(&namespace["status"]["conditions"]);
             Ok(())
         });
-        self.engine
-            .update(&RequestContext::server(), &namespace.clone().with_subresource("status"), &change)
-            .await
-            .map(drop)
+        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
 
-    /// Deletes all objects of a resource in a namespace, unless its UID has changed; returns those that remain.
-    async fn delete_all_in(
-        &self,
-        resource: &Arc<Resource>,
-        namespace: &Target,
-        uid: &Value,
-    ) -> Result<Listed> {
-        let query = ListQuery::newest(Selector::new(resource, &namespace.name, "", "")?);
+    /// Fails if the namespace is gone or replaced. Otherwise, what was listed before this call is its content.
+    async fn check_terminating(&self, terminating: &Terminating) -> Result<()> {
+        terminating.check(&self.engine.get(&terminating.target, false).await?.value()?)
+    }
+
+    /// Deletes all objects of a resource in a namespace; returns those that remain.
+    async fn delete_all_in(&self, resource: &Arc<Resource>, terminating: &Terminating) -> Result<Listed> {
+        let namespace = terminating.target.name.as_str();
+        let query = ListQuery::newest(Selector::new(resource, namespace, "", "")?);
         let one = ListQuery { limit: 1, ..query.clone() };
         let mut unreadable = Vec::new();
         let found = self.engine.list_reporting_unreadable(resource, &one, &mut unreadable).await?;
         if found.objects.is_empty() && unreadable.is_empty() {
             return Ok(found);
         }
-        let current = self.engine.get(namespace, false).await?.value()?;
-        if current["metadata"]["uid"] != *uid {
-            return Ok(found);
+        unreadable.clear();
+        let listed = self.engine.list_reporting_unreadable(resource, &query, &mut unreadable).await?;
+        self.check_terminating(terminating).await?;
+        // An unreadable object has no UID to compare.
+        let mut content: Vec<_> = unreadable
+            .iter()
+            .filter_map(|key| key.split_once('/'))
+            .map(|(_, name)| (name, String::new()))
+            .collect();
+        for stored in &listed.objects {
+            content.push((stored.name(), object::text(&stored.value()?, "metadata.uid").to_owned()));
         }
-        let options =
-            DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
-        self.engine.delete_collection(&RequestContext::server(), resource, &query, &options).await?;
+        for (name, uid) in content {
+            let options =
+                DeleteOptions { propagation: Some(Propagation::Background), uid, ..DeleteOptions::default() };
+            let target = Target::new(resource, namespace, name);
+            match self.engine.delete_any(&RequestContext::server(), &target, &options).await {
+                Err(error) if error.code() != 404 => return Err(error),
+                _ => {}
+            }
+        }
         self.engine.list(resource, &ListQuery { limit: MAX_LISTED, ..query }).await
     }
 }
