@@ -2,7 +2,7 @@
 //! embedded registry. And what a pod cannot make the runtime send.
 
 use serde_json::{Value, json};
-use skiff_testbed::{Cluster, Image, Options, Registry, eventually};
+use skiff_testbed::{Cluster, Image, Options, Registry, eventually, require};
 
 use crate::shared::{assert_contains, scenario, start};
 
@@ -79,7 +79,12 @@ fn paths_runtime_classes_credential_providers_and_shared_images_work_as_under_k3
     assert_eq!(ns.output_of("shared", &print_version("shared.test/app:1")), "shared");
     // A rewrite does not make an https mirror fall back to HTTP.
     ns.create_pod("plain", &print_version("tls.test/team/app:1"));
-    ns.wait_event("plain", "Failed", "HTTP response to HTTPS client");
+    ns.wait_event("plain", "Failed", "Failed to pull image");
+    // The event has only the embedded registry's 404.
+    eventually("containerd logs the cause", || {
+        let log = node.host.read("/var/lib/skiff/agent/containerd/containerd.log")?;
+        require(log.contains("HTTP response to HTTPS client"), "it has not")
+    });
 
     ns.kubectl().apply(&format!("---{ACCOUNT}"));
     ns.kubectl().ok("create clusterrolebinding audience --clusterrole=audience --group=system:nodes");
