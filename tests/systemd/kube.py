@@ -11,11 +11,15 @@ import urllib.request
 from hashlib import sha256
 from http.client import HTTPException
 from pathlib import Path
+from typing import Any
 
 from hosts import eventually
 
 IMAGE = "images.test/busybox:1"
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+Object = dict[str, Any]
+# The UID, resourceVersion and data of a ConfigMap.
+Identity = tuple[str, str, Object]
 
 
 def tar(files: dict[str, bytes]) -> bytes:
@@ -30,7 +34,7 @@ def tar(files: dict[str, bytes]) -> bytes:
 
 def busybox_image(busybox: Path | None = None, architecture: str = "", image: str = IMAGE) -> bytes:
     """A static busybox, by default this machine's, in Docker's form. Images of different names share no layer."""
-    busybox = busybox or Path(shutil.which("busybox"))
+    busybox = busybox or Path(shutil.which("busybox") or "/bin/busybox")
     architecture = architecture or {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine]
     layer = tar({"busybox": busybox.read_bytes(), "www/index.html": b"hello", "image": image.encode()})
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{sha256(layer).hexdigest()}"]}
@@ -50,12 +54,13 @@ class Api:
         handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
         self.opener = urllib.request.build_opener(*handlers)
 
-    def send(self, path: str, body: dict | None = None) -> dict:
+    def send(self, path: str, body: Object | None = None) -> Object:
         """A GET, or with a body a POST."""
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"})
         with self.opener.open(request, timeout=self.timeout) as answer:
-            return json.load(answer)
+            decoded: Object = json.load(answer)
+        return decoded
 
 
 class Writer(threading.Thread):
@@ -64,11 +69,11 @@ class Writer(threading.Thread):
     def __init__(self, name: str, api: Api, pause: float = 0.02) -> None:
         super().__init__(name=name, daemon=True)
         self.api, self.pause, self.done = api, pause, threading.Event()
-        self.acknowledged: dict[str, tuple] = {}
+        self.acknowledged: dict[str, Identity] = {}
         self.start()
 
     @staticmethod
-    def identity(item: dict) -> tuple:
+    def identity(item: Object) -> Identity:
         return item["metadata"]["uid"], item["metadata"]["resourceVersion"], item["data"]
 
     def run(self) -> None:
