@@ -111,6 +111,7 @@ const OWN: &[Flag] = &[
     on(Components, "helm-job-image", Text, "", "Image with helm for the Jobs of HelmCharts that name none. Default: the pinned one."),
     on(Components, "helm-controller-arg", Strings, "", "Extra Helm controller flag, as flag=value. Repeatable. default-job-image is the same as --helm-job-image; any other is logged as a warning."),
     on(Components, "default-local-storage-path", Text, "", "Directory of local-path volumes on every node. Default: <data-dir>/storage."),
+    on(Components, "local-storage-keep-deleted", Duration, "0s", "Keep the data of deleted local-path volumes for this long, or until the disk runs low, for skiff history restore. The StorageClass parameter keepDeleted overrides it. 0 deletes at once."),
     on(Components, "embedded-registry", Bool, "false", "Share images between nodes with Spegel, for the registries that registries.yaml lists as mirrors. Must match on all servers."),
     on(Components, "disable-etcd", Bool, "false", "Do not run the embedded datastore; use that of the cluster joined with --server."),
     on(Components, "disable-apiserver", Bool, "false", "Do not run the API server; nodes are directed to other servers."),

@@ -45,6 +45,7 @@ pub struct Kubelet {
     recorder: Recorder,
     node: watch::Sender<Option<Arc<Node>>>,
     local_heartbeat: RwLock<Arc<dyn Fn() -> bool + Send + Sync>>,
+    disk_reclaimer: RwLock<Option<eviction::DiskReclaimer>>,
     network_hook: RwLock<Option<Arc<dyn NetworkHook>>>,
     former_pod_cidrs: RwLock<Vec<IpNet>>,
     /// There once the runtime has answered.
@@ -59,6 +60,7 @@ impl Kubelet {
         Arc::new(Kubelet {
             config: Arc::new(config),
             local_heartbeat: RwLock::new(Arc::new(|| false)),
+            disk_reclaimer: RwLock::new(None),
             client,
             cri,
             recorder,
@@ -89,6 +91,12 @@ impl Kubelet {
     /// it does, the node's lease is written only every two minutes. It has no effect after [`Kubelet::run`].
     pub fn set_local_heartbeat(&self, send: Arc<dyn Fn() -> bool + Send + Sync>) {
         *self.local_heartbeat.write() = send;
+    }
+
+    /// Sets what frees disk space before containers and images are removed and pods evicted. It has no effect after
+    /// [`Kubelet::run`].
+    pub fn set_disk_reclaimer(&self, reclaim: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static) {
+        *self.disk_reclaimer.write() = Some(Arc::new(reclaim));
     }
 
     /// Provides the Node of an earlier run, unless the API server has provided one.
@@ -124,8 +132,8 @@ impl Kubelet {
         tasks.spawn(pods::run(context.clone()));
         tasks.spawn(context.csi.clone().run());
         // It reads the specs of all pods.
-        let shared = context.clone();
-        tasks.spawn(supervise("eviction manager", move || eviction::run(shared.clone())));
+        let (shared, reclaimer) = (context.clone(), self.disk_reclaimer.read().clone());
+        tasks.spawn(supervise("eviction manager", move || eviction::run(shared.clone(), reclaimer.clone())));
         tasks.spawn(shutdown::manager::run(context.clone()));
         tasks.spawn(logs::rotate(context));
         let address = self.config.healthz;

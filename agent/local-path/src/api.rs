@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 
 /// The first segment of the kubelet's route.
 pub const ROUTE: &str = "localPath";
+/// The `provisioner` of local-path's StorageClasses.
+pub const PROVISIONER: &str = "rancher.io/local-path";
+/// The annotation of a PersistentVolume that names the node with its directory.
+pub const VOLUME_NODE: &str = "local.path.provisioner/selected-node";
 /// The longest name of a directory, in bytes.
 pub const MAX_NAME: usize = 255;
 /// The longest base, and the longest path below it, in bytes.
@@ -59,6 +63,23 @@ pub enum Operation {
         /// The path in a PersistentVolume.
         path: PathBuf,
     },
+    /// As `Delete`, but the content is kept for a time. It is no field of `Delete`, which nodes of earlier releases
+    /// would ignore.
+    Keep {
+        /// The path in the PersistentVolume.
+        path: PathBuf,
+        /// As in `Delete`.
+        adopt: bool,
+        /// For how long.
+        seconds: u64,
+    },
+    /// Undoes a `Keep`. It is answered with `Exists`: whether the volume has its directory now.
+    Undelete {
+        /// The path in the PersistentVolume.
+        path: PathBuf,
+        /// Changes nothing, and answers `Recoverable` if there is something to undo.
+        dry_run: bool,
+    },
 }
 
 /// A volume that a node has a record of.
@@ -97,8 +118,10 @@ pub enum Response {
     Failed(String),
     /// The result of `List`.
     Listed(Vec<Entry>),
-    /// The result of `Exists`.
+    /// The result of `Exists` and `Undelete`.
     Exists(bool),
+    /// The directory is kept, and `Undelete` would bring it back.
+    Recoverable,
 }
 
 /// Why a path cannot be used.

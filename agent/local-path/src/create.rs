@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::Volumes;
 use crate::api::{self, Response};
 use crate::directory::{self, Directory};
 use crate::error::Error;
 use crate::records::{Record, State, VERSION};
+use crate::{Volumes, keep};
 
 /// Any user of a pod can write to a volume, and no other user of the node can reach it through the base.
 const VOLUME_MODE: u32 = 0o777;
@@ -36,6 +36,9 @@ impl Volumes {
         let (base, below) = (api::clean_base(base)?, api::clean_directory(below)?);
         let real_base = directory::resolve(&base)?;
         let (path, real_path) = (base.join(&below), real_base.join(&below));
+        if let Some(volume) = keep::reserved_for(&below) {
+            return Err(Error::Overlaps { path, volume: volume.to_owned() });
+        }
         // Before the lock, since a network filesystem may hang.
         Directory::open(&real_path)?;
 
@@ -71,7 +74,8 @@ impl Volumes {
         let parents = real_path.ancestors().skip(1).take_while(|parent| *parent != real_base);
         let parents = parents.filter(|parent| is_ours(parent)).map(Path::to_owned).collect();
         let state = if existed { State::Existed } else { State::Creating };
-        let mut record = Record { version: VERSION, state, path, real_path, parents, base: Some(base) };
+        let mut record =
+            Record { version: VERSION, state, path, real_path, parents, base: Some(base), kept: None };
         self.records.put(volume, &record)?;
         if !existed {
             create_directory(&real_base, &record.real_path)?;
@@ -85,6 +89,9 @@ impl Volumes {
     /// Forgets a volume, and removes what was created for it as far as that is empty.
     pub(crate) fn abort(&self, volume: &str) -> Result<(), Error> {
         let Some(record) = self.records.get(volume)? else { return self.records.remove(volume) };
+        if record.kept.is_some() {
+            return Ok(());
+        }
         let record = record.relocated()?;
         let _layout = self.layout.lock();
         if record.state != State::Existed && self.other_user(volume, &record)?.is_none() {

@@ -9,9 +9,16 @@ use crate::records::{Record, State, VERSION};
 use crate::{Volumes, mounts};
 
 impl Volumes {
-    pub(crate) fn delete(&self, volume: &str, path: &Path, adopt: bool) -> Result<Response, Error> {
+    pub(crate) fn delete(
+        &self,
+        volume: &str,
+        path: &Path,
+        adopt: bool,
+        keep_seconds: u64,
+    ) -> Result<Response, Error> {
         let kept = |reason: &str| Ok(Response::Kept(format!("{} {reason}", path.display())));
         let mut record = match self.records.get(volume)? {
+            Some(record) if record.kept.is_some() => return Ok(Response::Done),
             Some(record) if record.path == path => record.relocated()?,
             Some(record) => return Err(Error::OtherPath { named: path.to_owned(), recorded: record.path }),
             None if optional(path.symlink_metadata()).context("inspect", path)?.is_none() => {
@@ -32,6 +39,7 @@ impl Volumes {
             self.forget(volume, &record)?;
             return kept("has been replaced by a symbolic link");
         }
+        self.recover(volume, &record)?;
         let directory = Directory::open(&record.real_path)?;
         {
             let _layout = self.layout.lock();
@@ -40,12 +48,16 @@ impl Volumes {
                 return kept(&format!("is also used by volume {other}"));
             }
             directory.as_ref().map(mounts::check_unused).transpose()?;
+            let is_intact = directory.is_some() && record.state == State::Created;
+            if keep_seconds > 0 && is_intact && self.keep(volume, &record, keep_seconds)? {
+                return Ok(Response::Done);
+            }
             // From here on no new volume gets this directory.
             record.state = State::Deleting;
             let marked = self.records.prepare().and_then(|_| self.records.put(volume, &record));
             match marked {
                 // Deleting a volume is how a full disk gets room again.
-                Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
+                Err(error) if error.is_storage_full() => {
                     directory::remove_tree(&record.real_path)?;
                 }
                 marked => marked?,
@@ -89,5 +101,6 @@ fn adopted(volume: &str, path: &Path) -> Result<Option<Record>, Error> {
         real_path,
         parents,
         base: Some(base.to_owned()),
+        kept: None,
     }))
 }

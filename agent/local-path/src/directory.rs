@@ -5,7 +5,7 @@ use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fsync, mkdirat, openat, unlinkat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fsync, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
 
 use crate::error::{Context, Error, optional};
@@ -91,6 +91,13 @@ fn open_parent(path: &Path) -> Result<Option<(Directory, &OsStr)>, Error> {
 pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
     let Some((parent, name)) = open_parent(path)? else { return Ok(()) };
     skiff_volumes::remove_tree(&parent.pinned().join(name)).context("delete", path)?;
+    parent.sync()
+}
+
+/// Renames a directory within its parent. It replaces nothing but an empty directory.
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    let (parent, name) = open_parent(from)?.ok_or(Errno::NOENT).context("rename", from)?;
+    renameat(&parent.fd, name, &parent.fd, to.file_name().unwrap_or_default()).context("rename", from)?;
     parent.sync()
 }
 

@@ -13,6 +13,8 @@ pub(crate) enum Error {
     VolumeName(String),
     #[error("{} is a symbolic link or not a directory", .0.display())]
     NotDirectory(PathBuf),
+    #[error("{} exists again, and is not empty", .0.display())]
+    NotEmpty(PathBuf),
     #[error("{} overlaps the directory of volume {volume}", path.display())]
     Overlaps { path: PathBuf, volume: String },
     #[error("{} overlaps the node's records of its volumes", .0.display())]
@@ -31,6 +33,12 @@ pub(crate) enum Error {
     RecordVersion { path: PathBuf, version: u32 },
     #[error("failed to {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
+}
+
+impl Error {
+    pub(crate) fn is_storage_full(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull)
+    }
 }
 
 pub(crate) trait Context<T> {

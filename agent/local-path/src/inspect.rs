@@ -9,7 +9,8 @@ use crate::records::State;
 
 impl Volumes {
     pub(crate) fn list(&self) -> Result<Response, Error> {
-        let entries = self.records.others("")?.into_iter().map(|(volume, record)| Entry {
+        let records = self.records.others("")?.into_iter().filter(|(_, record)| record.kept.is_none());
+        let entries = records.map(|(volume, record)| Entry {
             volume,
             // One that cannot be inspected is not known to be missing.
             exists: exists(&record.path).unwrap_or(true),

@@ -11,14 +11,17 @@ mod delete;
 mod directory;
 mod error;
 mod inspect;
+mod keep;
 mod mounts;
 mod records;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -26,6 +29,7 @@ use tokio::sync::Semaphore;
 use crate::api::{Operation, Request, Response};
 use crate::error::Error;
 use crate::records::Records;
+pub use crate::sweep::Sweeper;
 
 /// How many operations run at a time; more wait.
 const MAX_OPERATIONS: usize = 32;
@@ -40,6 +44,10 @@ pub struct Volumes {
     /// The volumes with an operation under way.
     busy: Mutex<HashSet<String>>,
     slots: Arc<Semaphore>,
+    /// False spares a sweep the reading of all records.
+    may_have_kept: AtomicBool,
+    /// Held by a sweep, so that a hung filesystem blocks only one thread.
+    sweeping: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Marks a volume as busy until it is dropped.
@@ -59,6 +67,8 @@ impl Volumes {
             layout: Mutex::default(),
             busy: Mutex::default(),
             slots: Arc::new(Semaphore::new(MAX_OPERATIONS)),
+            may_have_kept: AtomicBool::new(true),
+            sweeping: Arc::default(),
         })
     }
 
@@ -72,6 +82,11 @@ impl Volumes {
         tokio::task::spawn_blocking(run).await.unwrap_or_else(|error| Response::Failed(error.to_string()))
     }
 
+    fn mark_busy<'a>(&'a self, volume: &'a str) -> Result<Busy<'a>, Error> {
+        let was_idle = self.busy.lock().insert(volume.to_owned());
+        if was_idle { Ok(Busy(self, volume)) } else { Err(Error::Busy) }
+    }
+
     fn run(&self, Request { volume, operation }: &Request) -> Result<Response, Error> {
         let is_uid = |uid: &str| {
             uid.len() == UID_LENGTH && uid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
@@ -82,15 +97,14 @@ impl Volumes {
         if !is_inspection && !volume.strip_prefix("pvc-").is_some_and(is_uid) {
             return Err(Error::VolumeName(volume.clone()));
         }
-        if !self.busy.lock().insert(volume.clone()) {
-            return Err(Error::Busy);
-        }
-        let _busy = Busy(self, volume);
+        let _busy = self.mark_busy(volume)?;
         match operation {
             Operation::Create { base, directory, .. } => self.create(volume, base, directory),
             Operation::Abort => self.abort(volume).map(|()| Response::Done),
             Operation::Expand { .. } => Ok(Response::Done),
-            Operation::Delete { path, adopt } => self.delete(volume, path, *adopt),
+            Operation::Delete { path, adopt } => self.delete(volume, path, *adopt, 0),
+            Operation::Keep { path, adopt, seconds } => self.delete(volume, path, *adopt, *seconds),
+            Operation::Undelete { path, dry_run } => self.undelete(volume, path, *dry_run),
             Operation::List => self.list(),
             Operation::Exists { path } => inspect::exists(&api::clean_base(path)?).map(Response::Exists),
         }

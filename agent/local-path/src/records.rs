@@ -36,9 +36,34 @@ pub(crate) struct Record {
     pub(crate) parents: Vec<PathBuf>,
     /// The configured start of `path`. Earlier releases did not record it.
     pub(crate) base: Option<PathBuf>,
+    /// The volume is deleted, and both paths are those of its renamed directory. Earlier releases ignore this, and
+    /// report an orphan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kept: Option<Kept>,
+}
+
+/// Of a deleted volume whose directory is kept. Times are Unix seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Kept {
+    /// As the PersistentVolume named it.
+    pub(crate) path: PathBuf,
+    pub(crate) since: u64,
+    /// Zero once the deletion of its content has begun.
+    pub(crate) until: u64,
+}
+
+impl Kept {
+    pub(crate) fn is_intact(&self) -> bool {
+        self.until != 0
+    }
 }
 
 impl Record {
+    /// The path in the PersistentVolume, also after its deletion.
+    pub(crate) fn volume_path(&self) -> &Path {
+        self.kept.as_ref().map_or(self.path.as_path(), |kept| kept.path.as_path())
+    }
+
     /// The recorded base, or else what is above the directories that were created.
     fn base(&self) -> Option<&Path> {
         let top = self.parents.last().unwrap_or(&self.real_path);

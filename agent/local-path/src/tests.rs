@@ -276,3 +276,99 @@ fn a_move_exposes_neither_a_shared_directory_nor_the_target_of_a_link() {
     assert_says(node.delete(A, "link"), "Kept", "symbolic link");
     assert!(node.path("ssd/link/file").exists());
 }
+
+impl Node {
+    /// Creates a volume with a file, and deletes it to be kept for an hour.
+    fn add_kept(&self, volume: &str, directory: &str) {
+        self.create(volume, directory);
+        self.write(&format!("base/{directory}/file"));
+        assert_eq!(self.keep(volume, directory), Response::Done);
+    }
+
+    fn keep(&self, volume: &str, directory: &str) -> Response {
+        self.run(
+            volume,
+            Operation::Keep { path: self.path("base").join(directory), adopt: true, seconds: 3600 },
+        )
+    }
+
+    fn undelete(&self, volume: &str, directory: &str, dry_run: bool) -> Response {
+        self.run(volume, Operation::Undelete { path: self.path("base").join(directory), dry_run })
+    }
+
+    fn change_kept(&self, volume: &str, change: fn(&mut records::Kept)) {
+        let mut record = self.volumes.records.get(volume).unwrap().unwrap();
+        change(record.kept.as_mut().unwrap());
+        self.volumes.records.put(volume, &record).unwrap();
+    }
+}
+
+#[test]
+fn a_kept_directory_frees_its_path_and_returns_once_that_is_free_again() {
+    let node = Node::new();
+    node.add_kept(A, "ns/a");
+    assert_eq!(node.run("", Operation::List), Response::Listed(Vec::new()), "it is no orphan");
+    assert_says(node.create(B, &format!("ns/.deleted-{A}")), "Refused", "overlaps");
+    assert_eq!(node.create(B, "ns/a"), node.created("ns/a", false));
+    for late in [node.keep(A, "ns/a"), node.delete(A, "ns/a"), node.run(A, Operation::Abort)] {
+        assert_eq!(late, Response::Done);
+    }
+    assert_says(node.undelete(A, "ns/a", false), "Failed", B);
+    assert_eq!(node.delete(B, "ns/a"), Response::Done);
+
+    assert_eq!(node.undelete(A, "ns/a", true), Response::Recoverable);
+    assert!(!node.path("base/ns/a").exists());
+    for _ in 0..2 {
+        assert_eq!(node.undelete(A, "ns/a", false), Response::Exists(true));
+    }
+    node.volumes.sweep(u64::MAX, &|_, _| (u64::MAX, 0));
+    assert!(node.path("base/ns/a/file").exists());
+    assert_eq!(node.delete(A, "ns/a"), Response::Done);
+    assert!(node.is_clean());
+}
+
+#[test]
+fn kept_directories_go_when_they_expire_and_oldest_first_when_the_disk_is_low() {
+    let node = Node::new();
+    node.add_kept(A, "ns/a");
+    node.add_kept(B, "ns/b");
+    node.change_kept(B, |kept| kept.since -= 600);
+    let older = node.path(&format!("base/ns/.deleted-{B}"));
+    node.volumes.sweep(keep::now(), &|_, _| (0, 0));
+    assert!(older.exists());
+    node.volumes.sweep(keep::now(), &move |_, _| (if older.exists() { u64::MAX } else { 0 }, 0));
+    assert_eq!(node.undelete(B, "ns/b", false), Response::Exists(false));
+    assert_eq!(node.undelete(A, "ns/a", true), Response::Recoverable);
+    node.volumes.sweep(keep::now() + 3600, &|_, _| (0, 0));
+    assert!(node.is_clean());
+}
+
+#[test]
+fn an_interrupted_rename_loses_nothing_and_a_half_deleted_directory_never_returns() {
+    let node = Node::new();
+    node.create(A, "a");
+    node.write("base/a/file");
+    let interrupt = || fs::rename(node.path("base/a"), node.path(&format!("base/.deleted-{A}"))).unwrap();
+    interrupt();
+    assert_eq!(node.undelete(A, "a", false), Response::Exists(true));
+    interrupt();
+    assert_eq!(node.keep(A, "a"), Response::Done);
+    assert!(node.path(&format!("base/.deleted-{A}/file")).exists());
+
+    node.change_kept(A, |kept| kept.until = 0);
+    assert_eq!(node.undelete(A, "a", false), Response::Exists(false));
+    node.volumes.sweep(keep::now(), &|_, _| (0, 0));
+    assert!(node.is_clean());
+}
+
+#[test]
+fn a_volume_of_k3s_is_kept_too_and_replaces_no_data() {
+    let (node, name) = (Node::new(), format!("{A}_ns_claim"));
+    node.write(&format!("base/{name}/file"));
+    assert_eq!(node.keep(A, &name), Response::Done);
+    node.write(&format!("base/{name}/newer"));
+    assert_says(node.undelete(A, &name, false), "Failed", "is not empty");
+    fs::remove_file(node.path(&format!("base/{name}/newer"))).unwrap();
+    assert_eq!(node.undelete(A, &name, false), Response::Exists(true));
+    assert!(node.path(&format!("base/{name}/file")).exists());
+}

@@ -21,7 +21,7 @@ use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient, Object, Task};
 use skiff_kubelet::{Kubelet, PodShutdown};
 use skiff_kubelet_server::{Host, Transport};
-use skiff_local_path::Volumes;
+use skiff_local_path::{Sweeper, Volumes};
 use skiff_network::configured_pod_cidrs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -195,6 +195,12 @@ impl Joined {
         if let Some(send) = self.local_heartbeat.get() {
             kubelet.set_local_heartbeat(send.clone());
         }
+        let eviction = config.kubelet.clone();
+        let sweeper = Sweeper::new(self.local_path.clone(), move |bytes, inodes| {
+            eviction.disk_eviction_targets(bytes, inodes)
+        });
+        let reclaimer = sweeper.clone();
+        kubelet.set_disk_reclaimer(move || Box::pin(reclaimer.clone().sweep()));
         let host: Arc<dyn Host> = kubelet.clone();
         self.policy.set_host(&host);
         let probed = host.clone();
@@ -211,6 +217,7 @@ impl Joined {
                 Err(Fault::NodeLost)
             }
             never = follow_kubelet(autonomy, &kubelet) => Ok(never),
+            never = sweeper.run() => Ok(never),
             fault = network => Err(fault),
             never = report_image_failures(&kubelet, runtime.image_failures) => Ok(never),
         }

@@ -1,6 +1,7 @@
 //! The flags of the packaged components.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::cli::Settings;
 use crate::component_args::HELM_CONTROLLER;
@@ -13,6 +14,8 @@ pub(in crate::server) struct Addons {
     pub(in crate::server) helm_job_image: Option<String>,
     /// `--default-local-storage-path`, absolute.
     pub(in crate::server) local_storage_path: PathBuf,
+    /// `--local-storage-keep-deleted`.
+    pub(in crate::server) local_storage_keep_deleted: Duration,
 }
 
 impl Addons {
@@ -38,6 +41,7 @@ impl Addons {
             helm_controller: !settings.bool("disable-helm-controller"),
             helm_job_image: Some(helm_job_image).filter(|image| !image.is_empty()),
             local_storage_path,
+            local_storage_keep_deleted: settings.duration("local-storage-keep-deleted"),
         })
     }
 }

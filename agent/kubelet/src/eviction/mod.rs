@@ -4,6 +4,7 @@
 
 mod observe;
 mod rank;
+mod reclaim;
 mod reserve;
 mod storage_limits;
 
@@ -13,10 +14,11 @@ use std::time::Duration;
 use skiff_health::{Area, Check};
 use skiff_kube::core::Pod;
 use skiff_kube::{Object, pod};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use observe::Pressure;
 use observe::{Breach, Observer};
+pub(crate) use reclaim::DiskReclaimer;
 
 use crate::context::Context;
 use crate::images::{self, Collector};
@@ -37,12 +39,14 @@ pub(crate) fn is_critical(pod: &Pod) -> bool {
     is_static(pod) || pod::spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
 }
 
-pub(crate) async fn run(context: Arc<Context>) {
+pub(crate) async fn run(context: Arc<Context>, reclaimer: Option<DiskReclaimer>) {
     let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);
     let mut reserved = false;
     let check = Check::new(Area::Node);
     loop {
-        let evicted = match Box::pin(synchronize(&context, &mut observer, &mut collector)).await {
+        let evicted = match Box::pin(synchronize(&context, &mut observer, &mut collector, reclaimer.as_ref()))
+            .await
+        {
             Ok(evicted) => {
                 failing = false;
                 check.pass();
@@ -69,6 +73,7 @@ async fn synchronize(
     context: &Context,
     observer: &mut Observer,
     collector: &mut Collector,
+    reclaimer: Option<&DiskReclaimer>,
 ) -> Result<bool, skiff_stats::Error> {
     let mut observe = async || {
         let resources = context.stats.node().await?;
@@ -84,7 +89,15 @@ async fn synchronize(
     if let Some(Breach { signal, .. }) = breach {
         let message = format!("Attempting to reclaim {}", resource(signal));
         context.recorder.warning(&context.node_reference(), "EvictionThresholdMet", message);
-        if !matches!(signal, Signal::MemoryAvailable | Signal::PidAvailable) {
+        let is_of_disk =
+            |breach: Breach| !matches!(breach.signal, Signal::MemoryAvailable | Signal::PidAvailable);
+        if let Some(reclaim) = reclaimer
+            && breach.is_some_and(is_of_disk)
+        {
+            _ = timeout(RELEASE_TIMEOUT, reclaim()).await;
+            breach = observe().await?.1;
+        }
+        if breach.is_some_and(is_of_disk) {
             remove_dead_containers(context).await;
             images::remove_unused(context, u64::MAX).await;
             breach = observe().await?.1;

@@ -69,6 +69,8 @@ pub(crate) struct Provisioner {
     pub(crate) classes: Lister<StorageClass>,
     pub(crate) nodes: Lister<Node>,
     config_maps: Lister<ConfigMap>,
+    /// `--local-storage-keep-deleted`.
+    pub(crate) keep_deleted: Mutex<Duration>,
 }
 
 impl Provisioner {
@@ -84,6 +86,7 @@ impl Provisioner {
             classes: Lister::new(&client)?,
             nodes: Lister::new(&client)?,
             config_maps: Lister::new(&client)?,
+            keep_deleted: Mutex::default(),
             client,
         })
     }

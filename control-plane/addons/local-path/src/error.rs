@@ -46,6 +46,10 @@ pub(crate) enum Failure {
     NodeNotReady(String),
     #[error("node {0} does not serve local-path volumes: upgrade its agent")]
     NodeTooOld(String),
+    #[error("node {0} cannot keep the directory of a deleted volume: upgrade its agent")]
+    CannotKeep(String),
+    #[error("{setting}: {value:?} is not a duration of zero or more, such as 30m or 72h")]
+    KeepDeleted { setting: &'static str, value: String },
     #[error("node {node}: {reason}")]
     Refused { node: String, reason: String },
     /// The node may have done a part of it, or all.

@@ -11,6 +11,7 @@ mod controller;
 mod default_class;
 mod error;
 mod external;
+mod keep;
 mod monitor;
 mod nodes;
 mod objects;
@@ -27,6 +28,7 @@ use futures::future::BoxFuture;
 use skiff_addons::{Packaged, USER};
 use skiff_kube::leaderelection::LeaderElector;
 use skiff_kube::{Backoff, Error, KubeletClient, LoopbackServer};
+use skiff_local_path::api::PROVISIONER;
 use tokio::sync::watch;
 
 use crate::controller::Provisioner;
@@ -34,8 +36,6 @@ use crate::external::ExternalProvisioner;
 
 /// Its name for `--disable`, and that of its Addon.
 pub const COMPONENT: &str = "local-storage";
-/// The `provisioner` of its StorageClasses, and the source of its events.
-const PROVISIONER: &str = "rancher.io/local-path";
 const FIELD_MANAGER: &str = "local-path-provisioner";
 const LEASE: &str = "skiff-local-path";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(60));
@@ -67,6 +67,11 @@ impl LocalPath {
         let elector = LeaderElector::new(&client, LEASE, identity)?;
         let external = ExternalProvisioner::new(&client)?;
         Ok(LocalPath { provisioner: Arc::new(Provisioner::new(client, kubelets)?), elector, external })
+    }
+
+    /// Keeps the directory of a deleted volume for this long, unless the volume or its class sets a time.
+    pub fn set_keep_deleted(&self, time: Duration) {
+        *self.provisioner.keep_deleted.lock() = time;
     }
 
     /// Runs until `stop`. It holds its Lease only while there is work, since renewing costs a write every two

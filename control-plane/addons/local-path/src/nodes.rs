@@ -54,6 +54,7 @@ impl Provisioner {
         if !is_ready(node) {
             return Err(Failure::NodeNotReady(name()));
         }
+        let is_keep = matches!(operation, Operation::Keep { .. });
         let body = serde_json::to_vec(&Request { volume: volume.to_owned(), operation });
         let body = body.map_err(skiff_kube::Error::from)?;
         let request = skiff_kube::Request {
@@ -70,6 +71,7 @@ impl Provisioner {
             Err(skiff_kube::Error::Status { code: 404 | 405, reason, .. }) if reason.is_empty() => {
                 Err(Failure::NodeTooOld(name()))
             }
+            Err(error) if is_keep && error.code() == Some(400) => Err(Failure::CannotKeep(name())),
             Err(error) => Err(Failure::Unfinished { node: name(), reason: error.to_string() }),
         }
     }

@@ -5,11 +5,10 @@ use std::path::Path;
 use skiff_kube::core::{Node, PersistentVolume, PersistentVolumeClaim};
 use skiff_kube::scheduling::nodeaffinity::term_matches;
 use skiff_kube::{Object, storage};
+pub(crate) use skiff_local_path::api::VOLUME_NODE;
 
 use crate::PROVISIONER;
 
-/// On a volume: the node that has its directory.
-pub(crate) const VOLUME_NODE: &str = "local.path.provisioner/selected-node";
 /// On a volume: its node has a record of the directory, unlike for one of rancher/local-path-provisioner.
 pub(crate) const RECORDED: &str = "local-path.skiff.io/recorded";
 /// On a volume: upstream's, which keeps it until its directory is deleted.

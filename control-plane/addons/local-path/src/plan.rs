@@ -17,11 +17,11 @@ use skiff_local_path::api::{MAX_NAME, clean_base, clean_directory};
 use crate::config::Config;
 use crate::error::Failure;
 use crate::objects::{self, RECORDED, VOLUME_FINALIZER, VOLUME_NODE, volume_name};
-use crate::{PROVISIONER, pattern};
+use crate::{PROVISIONER, keep, pattern};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const ALLOW_UNSAFE: &str = "allowUnsafePathPattern";
-const PARAMETERS: [&str; 4] = ["nodePath", "pathPattern", "nodeAffinityKey", ALLOW_UNSAFE];
+const PARAMETERS: [&str; 5] = ["nodePath", "pathPattern", "nodeAffinityKey", ALLOW_UNSAFE, keep::PARAMETER];
 
 /// A claim that its class and the configuration can serve.
 pub(crate) struct Plan<'a> {
@@ -33,7 +33,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) directory: PathBuf,
 }
 
-fn parameter<'a>(class: &'a StorageClass, name: &str) -> Option<&'a str> {
+pub(crate) fn parameter<'a>(class: &'a StorageClass, name: &str) -> Option<&'a str> {
     class.parameters.as_ref()?.get(name).map(String::as_str).filter(|value| !value.is_empty())
 }
 
@@ -44,6 +44,7 @@ impl<'a> Plan<'a> {
         config: &'a Config,
     ) -> Result<Plan<'a>, Failure> {
         check_claim(claim, config)?;
+        keep::of_class(class)?;
         let kind =
             claim.annotation("volumeType").or(class.annotation("defaultVolumeType")).unwrap_or("hostPath");
         let is_local = kind.eq_ignore_ascii_case("local");
@@ -107,9 +108,11 @@ impl<'a> Plan<'a> {
         };
         let annotations =
             [(storage::PROVISIONED_BY, PROVISIONER), (VOLUME_NODE, node.name()), (RECORDED, "true")];
+        let kept_for = parameter(self.class, keep::PARAMETER).map(|time| (keep::ANNOTATION, time));
+        let annotations = annotations.into_iter().chain(kept_for);
         let metadata = ObjectMeta {
             name: Some(volume_name(self.claim)),
-            annotations: Some(annotations.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            annotations: Some(annotations.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()),
             ..ObjectMeta::default()
         };
         let mut volume = PersistentVolume { metadata, spec: Some(spec), status: None };

@@ -12,7 +12,7 @@ use crate::controller::{Outcome, Provisioner};
 use crate::error::Failure;
 use crate::nodes::unexpected;
 use crate::objects::{self, VOLUME_FINALIZER};
-use crate::teardown;
+use crate::{keep, teardown};
 
 pub(crate) fn volume_has_work(volume: &PersistentVolume) -> bool {
     objects::is_provisioned(volume)
@@ -104,7 +104,13 @@ impl Provisioner {
                 return Err(Failure::Foreign(path.to_owned()));
             }
         }
-        match self.send(&node, volume.name(), Operation::Delete { path: path.to_owned(), adopt }).await? {
+        let class = self.classes.get_decoded(&ObjectKey::new("", storage::volume_class(volume)))?;
+        let time = keep::of_volume(volume, class.as_ref())?.unwrap_or_else(|| *self.keep_deleted.lock());
+        let operation = match time.as_secs() {
+            0 => Operation::Delete { path: path.to_owned(), adopt },
+            seconds => Operation::Keep { path: path.to_owned(), adopt, seconds },
+        };
+        match self.send(&node, volume.name(), operation).await? {
             Response::Done => Ok(None),
             Response::Kept(reason) => Ok(Some(format!("not deleted on node {}: {reason}", node.name()))),
             response => Err(unexpected(&node, &response)),
