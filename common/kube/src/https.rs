@@ -1,14 +1,15 @@
 //! The client over HTTPS. Upstream: `client-go/transport`.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use prometheus::{HistogramVec, IntCounterVec};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
-use reqwest::{RequestBuilder, Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::ClientConfig;
 use skiff_tls::https::{self, BodyError};
 
@@ -26,6 +27,39 @@ const PING_INTERVAL: Duration = Duration::from_secs(15);
 const STREAMS: usize = 80;
 /// The largest answer.
 const MAX_BODY: usize = 256 << 20;
+
+static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "Requests to an API server, by status code.";
+    skiff_metrics::counters("rest_client_requests_total", help, &["code", "host", "method"])
+});
+static DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let help = "Seconds until an API server sent the headers of its response.";
+    let buckets = [0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0];
+    skiff_metrics::histograms("rest_client_request_duration_seconds", help, &buckets, &["host", "verb"])
+});
+
+/// Records a request when it is dropped, so that one that timed out counts too.
+struct Observation<'a> {
+    host: &'a str,
+    method: Method,
+    began: Instant,
+    status: Option<StatusCode>,
+}
+
+impl Observation<'_> {
+    fn finish(mut self, status: StatusCode) {
+        self.status.replace(status);
+    }
+}
+
+impl Drop for Observation<'_> {
+    fn drop(&mut self) {
+        let (code, method) =
+            (self.status.as_ref().map_or("<error>", StatusCode::as_str), self.method.as_str());
+        REQUESTS.with_label_values(&[code, self.host, method]).inc();
+        DURATION.with_label_values(&[self.host, method]).observe(self.began.elapsed().as_secs_f64());
+    }
+}
 
 /// An API server over HTTP/2, authenticated by a client certificate.
 pub struct HttpsClient {
@@ -85,9 +119,12 @@ impl HttpsClient {
     }
 
     /// Sends a request; an answer that is no success is an error.
-    async fn respond(&self, request: RequestBuilder) -> Result<Response, Error> {
+    async fn respond(&self, method: Method, request: RequestBuilder) -> Result<Response, Error> {
+        let host = self.url.trim_start_matches("https://");
+        let observation = Observation { host, method, began: Instant::now(), status: None };
         let response = request.header(ACCEPT, "application/json").send().await.map_err(transport)?;
         let status = response.status();
+        observation.finish(status);
         if status.is_success() {
             return Ok(response);
         }
@@ -103,16 +140,18 @@ impl HttpsClient {
 impl Client for HttpsClient {
     async fn send(&self, request: Request) -> Result<Bytes, Error> {
         let connection = self.connection()?;
+        let method = request.method.clone();
         let mut builder = connection.request(request.method, format!("{}{}", self.url, request.path));
         if !request.body.is_empty() {
             builder = builder.header(CONTENT_TYPE, request.content_type).body(request.body);
         }
-        in_time(async { read(self.respond(builder).await?).await }).await
+        in_time(async { read(self.respond(method, builder).await?).await }).await
     }
 
     async fn watch(&self, path: String) -> Result<ByteStream, Error> {
         let connection = self.connection()?;
-        let response = in_time(self.respond(connection.get(format!("{}{path}", self.url)))).await?;
+        let response =
+            in_time(self.respond(Method::GET, connection.get(format!("{}{path}", self.url)))).await?;
         let pieces = response.bytes_stream().map(move |piece| {
             let _counted = &connection;
             piece.map_err(transport)

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, exponential_buckets};
-use skiff_metrics::register;
+use skiff_metrics::{exponential, histograms, register};
 
 const LABELS: &[&str] = &["name"];
 
@@ -21,6 +21,10 @@ static RETRIES: LazyLock<IntCounterVec> = LazyLock::new(|| {
 static DEPTH: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     register(IntGaugeVec::new(Opts::new("workqueue_depth", "Current depth of workqueue"), LABELS))
 });
+static QUEUE_DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let help = "Seconds that a key was ready before a worker took it.";
+    histograms("workqueue_queue_duration_seconds", help, &exponential(0.001, 2.0, 15), LABELS)
+});
 static WORK_DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
     let help = "How long in seconds processing an item from workqueue takes.";
     let options = HistogramOpts::new("workqueue_work_duration_seconds", help);
@@ -33,6 +37,12 @@ static WORK_DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
 /// Counts keys added to a controller's queue, and sets its depth.
 pub(super) fn added(controller: &str, count: u64, depth: usize) {
     ADDS.with_label_values(&[controller]).inc_by(count);
+    DEPTH.with_label_values(&[controller]).set(depth as i64);
+}
+
+/// Records the wait of a key that left a controller's queue, and sets its depth.
+pub(super) fn taken(controller: &str, waited: Duration, depth: usize) {
+    QUEUE_DURATION.with_label_values(&[controller]).observe(waited.as_secs_f64());
     DEPTH.with_label_values(&[controller]).set(depth as i64);
 }
 

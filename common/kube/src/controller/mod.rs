@@ -141,8 +141,9 @@ impl Runner<'_> {
             let paused = pacing.paused_until(now);
             while paused.is_none()
                 && workers.len() < WORKERS
-                && let Some(key) = queue.next(now)
+                && let Some((key, waited)) = queue.next_with_wait(now)
             {
+                metrics::taken(name, waited, queue.depth());
                 match pacing.start(&key, now) {
                     Ok(()) => workers.push(self.reconcile(key)),
                     Err(until) => queue.defer(key, until),

@@ -7,6 +7,7 @@
 
 mod config;
 mod extension;
+mod metrics;
 mod term;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use self::config::MAX_LEASE_DURATION;
 pub use self::config::{InvalidTiming, LeaderElectionConfig};
 use self::extension::Extension;
+pub use self::metrics::update_metrics;
 pub use self::term::Term;
 use crate::meta::{MicroTime, ObjectMeta};
 use crate::{Api, Client, Error, Lister, Loopback, jiff};

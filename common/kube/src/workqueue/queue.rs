@@ -1,6 +1,7 @@
 //! The state of a workqueue, without locks or timers.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ const MAX_DELAY: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug)]
 pub struct Queue<K> {
     ready: VecDeque<K>,
-    /// The keys in `ready`.
-    queued: HashSet<K>,
+    /// The keys in `ready`, and since when.
+    queued: HashMap<K, Instant>,
     /// The keys that workers have, and whether each was added again meanwhile.
     processing: HashMap<K, bool>,
     delayed: BTreeSet<(Instant, K)>,
@@ -31,7 +32,7 @@ impl<K: Clone + Hash + Ord> Queue<K> {
     pub fn new(backoff: Backoff) -> Self {
         Queue {
             ready: VecDeque::new(),
-            queued: HashSet::new(),
+            queued: HashMap::new(),
             processing: HashMap::new(),
             delayed: BTreeSet::new(),
             deadlines: HashMap::new(),
@@ -44,7 +45,8 @@ impl<K: Clone + Hash + Ord> Queue<K> {
     pub fn add(&mut self, key: K) {
         if let Some(dirty) = self.processing.get_mut(&key) {
             *dirty = true;
-        } else if self.queued.insert(key.clone()) {
+        } else if let Entry::Vacant(entry) = self.queued.entry(key.clone()) {
+            entry.insert(Instant::now());
             self.ready.push_back(key);
         }
     }
@@ -63,6 +65,11 @@ impl<K: Clone + Hash + Ord> Queue<K> {
 
     /// Takes the next key. [`Queue::done`], [`Queue::succeeded`], [`Queue::failed`] or [`Queue::defer`] must follow.
     pub fn next(&mut self, now: Instant) -> Option<K> {
+        self.next_with_wait(now).map(|(key, _)| key)
+    }
+
+    /// As [`Queue::next`], with how long the key was ready.
+    pub(crate) fn next_with_wait(&mut self, now: Instant) -> Option<(K, Duration)> {
         while self.next_deadline().is_some_and(|time| time <= now)
             && let Some((_, key)) = self.delayed.pop_first()
         {
@@ -70,9 +77,9 @@ impl<K: Clone + Hash + Ord> Queue<K> {
             self.add(key);
         }
         let key = self.ready.pop_front()?;
-        self.queued.remove(&key);
+        let since = self.queued.remove(&key).unwrap_or(now);
         self.processing.insert(key.clone(), false);
-        Some(key)
+        Some((key, now.saturating_duration_since(since)))
     }
 
     /// Makes all delayed keys ready.
@@ -153,6 +160,16 @@ mod tests {
             (queue.next(now), queue.next(now), queue.next_deadline()),
             (Some("a"), None, Some(now + MAX_DELAY))
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_key_waits_from_its_first_add() {
+        let mut queue = Queue::new(Backoff::new(FIRST, LAST));
+        for _ in 0..2 {
+            queue.add("a");
+            tokio::time::advance(FIRST).await;
+        }
+        assert_eq!(queue.next_with_wait(Instant::now()), Some(("a", FIRST * 2)));
     }
 
     #[test]

@@ -10,9 +10,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use prometheus::{IntGaugeVec, Opts};
+use prometheus::{IntCounterVec, IntGaugeVec, Opts};
 use serde_json::{Value, json};
-use skiff_metrics::register;
+use skiff_metrics::{counters, register};
 use tokio::time::Instant;
 
 use crate::aggregation::{ApiService, ApiServices, Backend};
@@ -43,6 +43,10 @@ const AUTHENTICATION_CONFIG_MAP: &str = "extension-apiserver-authentication";
 static UNAVAILABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Whether an APIService is unavailable (1) or available (0), by name.";
     register(IntGaugeVec::new(Opts::new("aggregator_unavailable_apiservice", help), &["name"]))
+});
+static BECAME_UNAVAILABLE: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "How often an available APIService became unavailable, by name and reason.";
+    counters("aggregator_unavailable_apiservice_total", help, &["name", "reason"])
 });
 
 /// The time of the next check and the last result, by APIService name.
@@ -154,13 +158,7 @@ impl ApiServer {
         // These need no check, and so no timer.
         let in_process = services.extract_if(|_, (_, one)| matches!(one.backend, Backend::InProcess(_)));
         let in_process: Vec<ApiService> = in_process.map(|(_, (_, api_service))| api_service).collect();
-        known.retain(|name, _| {
-            let stays = services.contains_key(name.as_str());
-            if !stays {
-                let _ = UNAVAILABLE.remove_label_values(&[name]);
-            }
-            stays
-        });
+        known.retain(|name, _| services.contains_key(name.as_str()));
         let asked = services.into_values().filter_map(|(stored, mut api_service)| {
             let Backend::Service(endpoint) = api_service.backend.clone() else { return None };
             if let Some((due, before)) = known.get(stored.name()) {
@@ -178,7 +176,6 @@ impl ApiServer {
             stream::iter(asked.collect::<Vec<_>>()).buffer_unordered(CONCURRENCY).collect().await;
         for (name, api_service) in asked {
             let pause = if api_service.is_available { CHECK_INTERVAL.0 } else { CHECK_INTERVAL.1 };
-            UNAVAILABLE.with_label_values(&[&name]).set((!api_service.is_available).into());
             known.insert(name, (Instant::now() + pause, api_service));
         }
         let api_services = ApiServices::new(
@@ -187,6 +184,7 @@ impl ApiServer {
         self.api_services.send_if_modified(|served| {
             let differs = **served != api_services;
             if differs {
+                record_availability(served, &api_services);
                 *served = Arc::new(api_services);
             }
             differs
@@ -249,6 +247,9 @@ impl ApiServer {
         if before.is_some_and(is_said) {
             return Ok(());
         }
+        if status == "False" && before.is_some_and(|condition| condition["status"] == "True") {
+            BECAME_UNAVAILABLE.with_label_values(&[target.name.as_str(), reason]).inc();
+        }
         let since = before.filter(|condition| condition["status"] == status);
         let since = since.map(|condition| condition["lastTransitionTime"].clone());
         let condition = json!({
@@ -268,6 +269,16 @@ impl ApiServer {
                 .update(&RequestContext::server(), &target.clone().with_subresource("status"), &change)
                 .await,
         )
+    }
+}
+
+fn record_availability(old: &ApiServices, new: &ApiServices) {
+    let name = |service: &ApiService| format!("{}.{}", service.version, service.group);
+    for gone in old.iter().filter(|service| new.of(&service.group, &service.version).is_none()) {
+        let _ = UNAVAILABLE.remove_label_values(&[name(gone)]);
+    }
+    for service in new.iter() {
+        UNAVAILABLE.with_label_values(&[name(service)]).set((!service.is_available).into());
     }
 }
 

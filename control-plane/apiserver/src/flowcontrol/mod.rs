@@ -43,6 +43,7 @@ use self::seats::{Seats, Ticket};
 use crate::auth::AuthorizerAttributes;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::error::{Error, Result};
+use crate::request::tracker;
 
 /// The default concurrency limit of a server. Exempt requests, from administrators and probes, do not count.
 pub const SEATS: usize = 600;
@@ -168,6 +169,7 @@ fn queue_timeout(timeout: &str) -> Duration {
 }
 
 fn busy() -> Error {
+    tracker::terminate();
     Error::too_many_requests("Too many requests, please try again later.")
 }
 
@@ -191,6 +193,7 @@ pub(crate) struct Seat<'a> {
 impl Seat<'_> {
     async fn wait(&mut self, turn: oneshot::Receiver<()>, timeout: Duration) -> Result<()> {
         let began = Instant::now();
+        let _waiting = tracker::Waiting::start();
         self.flow.meter.waits();
         let called = tokio::time::timeout(timeout, turn).await;
         let is_called = matches!(called, Ok(Ok(())));

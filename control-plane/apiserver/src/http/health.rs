@@ -1,19 +1,21 @@
-//! `/healthz`, `/livez` and `/readyz`, and their named checks.
+//! `/healthz`, `/livez` and `/readyz`, their named checks, and `/metrics/slis` with the results.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/server/healthz`.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures::future::join_all;
+use skiff_metrics::slis::Slis;
 
 use super::path::Parameters;
-use super::plain;
+use super::{metrics, plain};
 use crate::server::ApiServer;
 
-const TEXT: &str = "text/plain; charset=utf-8";
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 /// How long a check may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -57,10 +59,43 @@ const CHECKS: [(&str, Check, bool); 11] = [
     ("shutdown", Check::Shutdown, true),
 ];
 
+/// The controller manager and the scheduler are healthy as standbys too, and without a datastore.
+const COMPONENT_CHECKS: [(&str, Check, bool); 2] =
+    [("ping", Check::Ping, false), ("shutdown", Check::Shutdown, true)];
+
+pub(super) static API_SERVER: LazyLock<Checks> =
+    LazyLock::new(|| Checks { all: &CHECKS, slis: Slis::default() });
+
+/// The checks of one port, and their results.
+pub(super) struct Checks {
+    all: &'static [(&'static str, Check, bool)],
+    slis: Slis,
+}
+
+impl Checks {
+    pub(super) fn of_component() -> Checks {
+        Checks { all: &COMPONENT_CHECKS, slis: Slis::default() }
+    }
+}
+
 impl ApiServer {
+    /// `/metrics/slis`. It runs the checks, since no kubelet probes a server.
+    pub(super) async fn slis(&self, port: &Checks) -> Response {
+        let parameters = Parameters::default();
+        let probes = ["healthz", "livez", "readyz"].map(|probe| self.health(port, probe, &[], &parameters));
+        join_all(probes).await;
+        metrics::page(port.slis.render())
+    }
+
     /// Serves a probe, or the one of its checks that `name` has the segments of.
-    pub(super) async fn health(&self, probe: &str, name: &[&str], parameters: &Parameters) -> Response {
-        let checks = CHECKS.iter().filter(|(_, _, only_readyz)| !only_readyz || probe == "readyz");
+    pub(super) async fn health(
+        &self,
+        port: &Checks,
+        probe: &str,
+        name: &[&str],
+        parameters: &Parameters,
+    ) -> Response {
+        let checks = port.all.iter().filter(|(_, _, only_readyz)| !only_readyz || probe == "readyz");
         if !name.is_empty() {
             let name = name.join("/");
             let Some((_, check, _)) = checks.into_iter().find(|(known, ..)| *known == name) else {
@@ -76,9 +111,13 @@ impl ApiServer {
         let mut unknown: BTreeSet<&str> = parameters.all("exclude").collect();
         let checks: Vec<_> = checks.map(|&(name, check, _)| (name, check, unknown.remove(name))).collect();
         let lines = checks.into_iter().map(|(name, check, is_excluded)| async move {
-            match is_excluded {
-                true => format!("[+]{name} excluded: ok\n"),
-                false if self.check(check).await.is_ok() => format!("[+]{name} ok\n"),
+            if is_excluded {
+                return format!("[+]{name} excluded: ok\n");
+            }
+            let succeeded = self.check(check).await.is_ok();
+            port.slis.observe(probe, name, succeeded);
+            match succeeded {
+                true => format!("[+]{name} ok\n"),
                 false => format!("[-]{name} failed: reason withheld\n"),
             }
         });

@@ -3,24 +3,23 @@
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/metrics`.
 
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use http_body_util::BodyExt;
 use prometheus::{
-    HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, TEXT_FORMAT, TextEncoder,
+    Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, TEXT_FORMAT,
 };
-use skiff_metrics::register;
+use skiff_metrics::{counters, histogram, histograms, register};
 
 use super::connect::Session;
 use super::path::{Parameters, ResourceCall, Verb};
 use super::plain;
-use crate::cache::Caches;
-use crate::error::{Error, Result};
+use crate::request::tracker::Tracked;
 use crate::resource::{Connector, Resource};
+use crate::server::ApiServer;
 
 const COMPONENT: &str = "apiserver";
 const KNOWN: [Method; 7] =
@@ -32,6 +31,10 @@ const BUCKETS: [f64; 22] = [
 ];
 const LABELS: [&str; 8] =
     ["verb", "dry_run", "group", "version", "resource", "subresource", "scope", "component"];
+const SLI_LABELS: [&str; 7] = ["verb", "group", "version", "resource", "subresource", "scope", "component"];
+/// Upstream's bounds, in hours.
+const CERTIFICATE_BUCKETS: [f64; 14] =
+    [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
 
 static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let options =
@@ -42,6 +45,19 @@ static SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
     let help = "Response latency in seconds, excluding long-running requests such as watches.";
     let options = HistogramOpts::new("apiserver_request_duration_seconds", help).buckets(BUCKETS.into());
     register(HistogramVec::new(options, &LABELS))
+});
+static SLI_SECONDS: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let help = "Response latency in seconds, without the time in admission webhooks and flow-control queues.";
+    histograms("apiserver_request_sli_duration_seconds", help, &BUCKETS[2..], &SLI_LABELS)
+});
+static TERMINATIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "Number of requests that timed out or that flow control rejected.";
+    counters("apiserver_request_terminations_total", help, &[&SLI_LABELS[..], &["code"]].concat())
+});
+static CERTIFICATE_LIFETIME: LazyLock<Histogram> = LazyLock::new(|| {
+    let help = "Remaining lifetime of the client certificate of each request, in seconds.";
+    let buckets = CERTIFICATE_BUCKETS.map(|hours| hours * 3600.0);
+    histogram("apiserver_client_certificate_expiration_seconds", help, &buckets)
 });
 static IN_FLIGHT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Number of requests in flight, by kind, excluding watches.";
@@ -137,11 +153,22 @@ impl RequestLabels {
         [verb, dry_run, group, version, resource, subresource, scope, COMPONENT]
     }
 
+    fn sli_labels(&self) -> [&str; 7] {
+        let [verb, _dry_run, group, version, resource, subresource, scope, component] = self.labels();
+        [verb, group, version, resource, subresource, scope, component]
+    }
+
     /// Records the response. A long-running request also counts in a gauge until it ends.
-    pub(super) fn answered(&self, took: Duration, response: Response) -> Response {
+    pub(super) fn answered(&self, took: Duration, tracked: Tracked, response: Response) -> Response {
         let labels = self.labels();
         REQUESTS.with_label_values(&[&labels[..], &[response.status().as_str()]].concat()).inc();
+        let sli_labels = self.sli_labels();
+        if tracked.is_terminated {
+            TERMINATIONS.with_label_values(&[&sli_labels[..], &[response.status().as_str()]].concat()).inc();
+        }
         if !self.is_long_running {
+            let own = took.saturating_sub(tracked.waited);
+            SLI_SECONDS.with_label_values(&sli_labels).observe(own.as_secs_f64());
             SECONDS.with_label_values(&labels).observe(took.as_secs_f64());
             return response;
         }
@@ -183,20 +210,53 @@ impl Drop for Counted {
     }
 }
 
-/// `/metrics`: all metrics of this process.
-pub(super) fn page(caches: &Caches) -> Result<Response> {
-    for (resource, objects) in caches.counts() {
-        OBJECTS.with_label_values(&[&resource]).set(i64::try_from(objects).unwrap_or(i64::MAX));
+impl ApiServer {
+    /// Records a request that came with a client certificate, by the end of that certificate's validity.
+    pub fn observe_client_certificate(not_after: SystemTime) {
+        let left = not_after.duration_since(SystemTime::now()).unwrap_or_default();
+        CERTIFICATE_LIFETIME.observe(left.as_secs_f64());
     }
-    let text = TextEncoder::new().encode_to_string(&prometheus::gather()).map_err(Error::internal)?;
-    let mut response = plain(StatusCode::OK, "", text);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
-    Ok(response)
+
+    /// `/metrics`: all metrics of this process.
+    pub(super) fn metrics_page(&self) -> Response {
+        for (resource, objects) in self.engine.caches.counts() {
+            OBJECTS.with_label_values(&[&resource]).set(i64::try_from(objects).unwrap_or(i64::MAX));
+        }
+        self.update_component_metrics();
+        page(skiff_metrics::render(|_| true))
+    }
+
+    /// Sets the gauges that are also on the pages of the controller manager and the scheduler.
+    pub(super) fn update_component_metrics(&self) {
+        skiff_metrics::component::set_version(self.version["gitVersion"].as_str().unwrap_or_default());
+        skiff_kube::leaderelection::update_metrics();
+    }
+}
+
+/// A response in Prometheus's text format.
+pub(super) fn page(text: String) -> Response {
+    plain(StatusCode::OK, TEXT_FORMAT, text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_sli_leaves_out_waits_and_only_terminated_requests_count_as_such() {
+        let request = RequestLabels::api_service(&Method::GET, "sli.test", "v1", false);
+        for is_terminated in [false, true] {
+            let tracked = Tracked { waited: Duration::from_secs(2), is_terminated };
+            let _ = request.answered(
+                Duration::from_secs(3),
+                tracked,
+                plain(StatusCode::TOO_MANY_REQUESTS, "", ""),
+            );
+        }
+        assert_eq!(SECONDS.with_label_values(&request.labels()).get_sample_sum(), 6.0);
+        assert_eq!(SLI_SECONDS.with_label_values(&request.sli_labels()).get_sample_sum(), 2.0);
+        assert_eq!(TERMINATIONS.with_label_values(&[&request.sli_labels()[..], &["429"]].concat()).get(), 1);
+    }
 
     #[test]
     fn words_that_anybody_makes_up_are_one() {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::discovery::{self, Served};
 use super::negotiate::{Media, ResponseFormat};
 use super::path::Parameters;
-use super::{encode, metrics, plain, with_etag};
+use super::{encode, plain, with_etag};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 
@@ -30,10 +30,11 @@ impl ApiServer {
         let served = Served { registry, api_services };
         let document = match segments.as_slice() {
             [probe @ ("healthz" | "livez" | "readyz"), check @ ..] => {
-                return Ok(self.health(probe, check, parameters).await);
+                return Ok(self.health(&super::health::API_SERVER, probe, check, parameters).await);
             }
             ["openapi", ..] => return self.openapi(&segments, parts),
-            ["metrics"] => return metrics::page(&self.engine.caches),
+            ["metrics"] => return Ok(self.metrics_page()),
+            ["metrics", "slis"] => return Ok(self.slis(&super::health::API_SERVER).await),
             ["debug", "api_priority_and_fairness", name] => {
                 let table = self.flow_control.dump(name).ok_or_else(Error::unknown_resource)?;
                 return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
@@ -86,6 +87,7 @@ fn paths(served: Served<'_>) -> Value {
         "/healthz",
         "/livez",
         "/metrics",
+        "/metrics/slis",
         "/openapi/v2",
         "/openapi/v3",
         "/openid/v1/jwks",

@@ -19,6 +19,7 @@ tokio::task_local! {
 pub(crate) async fn until<T>(deadline: Instant, request: impl Future<Output = Result<T>>) -> Result<T> {
     let answer = tokio::time::timeout_at(deadline, DEADLINE.scope(deadline, request)).await;
     answer.map_err(|_| {
+        super::tracker::terminate();
         Error::new(504, "Timeout", "Timeout: request did not complete within the allotted timeout")
     })?
 }

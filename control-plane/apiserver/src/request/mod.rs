@@ -4,6 +4,7 @@
 
 pub(crate) mod deadline;
 mod target;
+pub(crate) mod tracker;
 pub(crate) mod user;
 
 use parking_lot::Mutex;

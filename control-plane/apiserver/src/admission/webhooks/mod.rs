@@ -26,6 +26,7 @@ use crate::auth::Authorizer;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
+use crate::request::tracker::Waiting;
 use crate::resource::{Registry, Resource};
 use crate::webhook::WebhookClient;
 
@@ -176,7 +177,9 @@ impl Dispatcher for Webhooks {
             if !self.conditions_hold(webhook, &subject)? {
                 continue;
             }
+            let waiting = Waiting::start();
             let patch = self.call(listers, webhook, &subject).await?;
+            drop(waiting);
             let mut has_changed = false;
             if let (Some(patch), Some(sent)) = (patch, &subject.object) {
                 let wrong =
@@ -212,6 +215,7 @@ impl Dispatcher for Webhooks {
         }
         let calls: Vec<_> =
             matching.iter().map(|(webhook, subject)| self.call(listers, webhook, subject)).collect();
+        let _waiting = Waiting::start();
         // In parallel, since they cannot mutate.
         join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
