@@ -8,6 +8,7 @@ use skiff_controllers::{Component, HpaConfig, NodeLifecycleConfig};
 use skiff_kube::controller::RateLimit;
 use skiff_kube::leaderelection::LeaderElectionConfig;
 
+use super::secure_serving::SecureServing;
 use super::tables::{CONTROLLER_MANAGER, SCHEDULER};
 use super::{Arg, ArgError, leader_election, values_with_default};
 use crate::cli::{Settings, value};
@@ -25,6 +26,7 @@ pub(crate) struct ControllerManagerArgs {
     pub(crate) disable_force_detach_on_timeout: bool,
     /// Of the controller manager and of the scheduler.
     elections: Vec<(Component, LeaderElectionConfig)>,
+    pub(crate) ports: Vec<SecureServing>,
     pub(crate) rate_limit: RateLimit,
     /// For the only IP family.
     pub(crate) node_cidr_mask_size: Option<u8>,
@@ -35,7 +37,9 @@ pub(crate) struct ControllerManagerArgs {
 impl ControllerManagerArgs {
     pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ArgError> {
         let mut args = ControllerManagerArgs::default();
-        let (own, schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
+        let (mut own, mut schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
+        args.ports.extend(SecureServing::take(Component::Controllers, &mut own)?);
+        args.ports.extend(SecureServing::take(Component::Scheduler, &mut schedulers)?);
         let lifetime = value::duration(settings.text("certificate-lifetime")).unwrap_or(Duration::MAX);
         let controllers = leader_election::read(Component::Controllers, &own, warnings, |arg, warnings| {
             match arg.name.as_str() {

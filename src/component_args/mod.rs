@@ -10,6 +10,7 @@ mod controller_manager;
 mod kubelet;
 mod leader_election;
 mod proxy;
+mod secure_serving;
 mod tables;
 mod tls;
 

@@ -57,10 +57,10 @@ pub(super) const COMMON: &[(&str, Rule)] = &[
     ),
 ];
 
-/// Of the controller manager and the scheduler, which have neither a port nor a connection of their own here.
+/// Of the controller manager and the scheduler, which use the API server's certificate and authorizer.
 const IN_PROCESS: (&str, Rule) = (
-    "authentication-* authorization-* bind-address cert-dir client-ca-file disable-http2-serving \
-     http2-max-streams-per-connection kube-api-* kubeconfig leader-* master requestheader-* secure-port tls-*",
+    "authentication-* authorization-* cert-dir client-ca-file disable-http2-serving \
+     http2-max-streams-per-connection kube-api-* kubeconfig leader-* master requestheader-* tls-*",
     Harmless,
 );
 

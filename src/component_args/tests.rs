@@ -63,7 +63,7 @@ fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
         (&CONTROLLER_MANAGER, "use-service-account-credentials=true", "warned"),
         (&APISERVER, "encrytion-provider-config=hunter2", "refused"),
         (&APISERVER, "insecure-bind-address=hunter2", "warned"),
-        (&CONTROLLER_MANAGER, "bind-address=0.0.0.0", "warned"),
+        (&CONTROLLER_MANAGER, "cert-dir=hunter2", "warned"),
         (&CONTROLLER_MANAGER, "cluster-signing-kubelet-client-key-file=hunter2", "refused"),
         (&CONTROLLER_MANAGER, "controllers=*,tokencleaner,-service,-route", "warned"),
         (&CONTROLLER_MANAGER, "controllers=*,-csrapproving", "refused"),

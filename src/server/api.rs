@@ -123,19 +123,30 @@ impl ApiServerKeys for KeyUpdater {
 /// The API server's router, with the client certificate's identity. A certificate that does not parse
 /// identifies no one.
 pub(super) fn router(api: &Arc<ApiServer>) -> Router {
+    with_identity(api.router())
+}
+
+/// Adds that identity to each request of a router.
+pub(super) fn with_identity(router: Router) -> Router {
     let identities = Arc::new(Identities::default());
-    api.router().layer(from_fn(move |mut request: Request, next: Next| {
+    router.layer(from_fn(move |mut request: Request, next: Next| {
         if let Some(certificate) = request.extensions().get::<ClientCertificate>() {
-            let identity = identities.of(certificate);
+            let (identity, not_after) = identities.of(certificate);
+            if let Some(not_after) = not_after {
+                ApiServer::observe_client_certificate(not_after);
+            }
             request.extensions_mut().insert(identity);
         }
         next.run(request)
     }))
 }
 
+/// An identity, and when its certificate expires.
+type ExpiringIdentity = (X509Identity, Option<SystemTime>);
+
 /// The identities in recently seen client certificates, by their DER. The listener has verified each.
 #[derive(Default)]
-struct Identities(Mutex<HashMap<Box<[u8]>, X509Identity>>);
+struct Identities(Mutex<HashMap<Box<[u8]>, ExpiringIdentity>>);
 
 impl Identities {
     /// At this number of certificates, all are forgotten.
@@ -143,14 +154,15 @@ impl Identities {
     /// A larger certificate is parsed for each request.
     const MAX_CERTIFICATE_BYTES: usize = 4 << 10;
 
-    fn of(&self, ClientCertificate(der): &ClientCertificate) -> X509Identity {
+    fn of(&self, ClientCertificate(der): &ClientCertificate) -> ExpiringIdentity {
         let key: &[u8] = der;
         if let Some(identity) = self.0.lock().get(key) {
             return identity.clone();
         }
         let info = CertificateInfo::of(der).ok();
+        let not_after = info.as_ref().map(|info| info.not_after);
         let (name, groups) = info.map(|info| (info.common_name, info.organizations)).unwrap_or_default();
-        let identity = X509Identity { name: name.unwrap_or_default(), groups };
+        let identity = (X509Identity { name: name.unwrap_or_default(), groups }, not_after);
         if key.len() <= Self::MAX_CERTIFICATE_BYTES {
             let mut known = self.0.lock();
             if known.len() >= Self::CAPACITY {

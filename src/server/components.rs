@@ -83,6 +83,9 @@ pub(super) async fn start(
     )?;
     let _ = supervisor.snapshots.set(snapshots.clone());
     ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
+    if let Some(api) = &api {
+        super::component_ports::start(config, pki, api, &port, stop, ports)?;
+    }
     let port_stop = maintenance::stop_after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
     ports.spawn(supervisor.clone().monitor_readiness(stop.clone()));
     if let Some(listener) = super::vip::listener(config).map_err(|error| error.to_string())? {

@@ -7,6 +7,7 @@ mod apiserver_args;
 mod audit;
 mod autonomy;
 mod closing;
+mod component_ports;
 mod components;
 pub(crate) mod config;
 mod datastore;

@@ -14,6 +14,7 @@ mod apiservice_path;
 mod apiservice_proxy;
 mod binding;
 mod body;
+mod component_port;
 mod component_status;
 mod connect;
 mod discovery;
@@ -71,7 +72,7 @@ use crate::audit::AuditEvent;
 use crate::auth::{AuthorizerAttributes, User, X509Identity, impersonated};
 use crate::error::{Error, Result};
 use crate::flowcontrol::{Flow, Seat};
-use crate::request::deadline;
+use crate::request::{deadline, tracker};
 use crate::server::ApiServer;
 use crate::{budget, object, offload};
 use skiff_kube::recovery::recover;
@@ -148,10 +149,11 @@ impl ApiServer {
         };
         let began = Instant::now();
         let is_patch = parts.method == "PATCH";
-        let (answer, annotations) = {
+        let ((answer, tracked), annotations) = {
             // Pinned, or each wrapper would hold copies of this future.
             let answer = pin!(self.answer(parts, body, &mut state));
-            crate::admission::annotated(crate::admission::verb::scope(is_patch, recover(answer))).await
+            let answer = tracker::track(recover(answer));
+            crate::admission::annotated(crate::admission::verb::scope(is_patch, answer)).await
         };
         if let Some(audit_event) = &mut state.audit_event {
             audit_event.annotate(annotations);
@@ -167,7 +169,7 @@ impl ApiServer {
             }
             None => answer,
         };
-        let mut answer = state.metric_labels.answered(began.elapsed(), answer);
+        let mut answer = state.metric_labels.answered(began.elapsed(), tracked, answer);
         if let Some(unread) = unread {
             unread.drain(&mut answer).await;
         }
