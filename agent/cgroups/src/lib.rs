@@ -10,6 +10,7 @@ mod limits;
 pub mod mountinfo;
 mod name;
 mod remove;
+mod stats;
 mod systemd;
 #[cfg(test)]
 mod tests;
@@ -17,12 +18,15 @@ mod usage;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 pub use error::Error;
 use hierarchy::Layout;
 use limits::UnlistedHugePages;
 pub use limits::{Limits, QUOTA_PERIOD, quota, shares};
 use name::CgroupName;
+use prometheus::{DEFAULT_BUCKETS, HistogramVec};
+pub use stats::{DeviceIo, Pressure, Stats};
 use systemd::Systemd;
 pub use usage::Usage;
 
@@ -47,6 +51,16 @@ pub enum Qos {
 }
 
 const QOS_CLASSES: [Qos; 3] = [Qos::Guaranteed, Qos::Burstable, Qos::BestEffort];
+
+static OPERATION_DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let help = "Seconds to create, update or destroy a cgroup.";
+    skiff_metrics::histograms(
+        "kubelet_cgroup_manager_duration_seconds",
+        help,
+        DEFAULT_BUCKETS,
+        &["operation_type"],
+    )
+});
 
 /// The node's `kubepods` cgroup and all below it.
 #[derive(Debug)]
@@ -111,6 +125,7 @@ impl Cgroups {
 
     /// Kills what is left in a pod's cgroup and removes it from every hierarchy. Succeeds if there is none.
     pub fn remove_pod(&self, uid: &str) -> Result<(), Error> {
+        let _timer = OPERATION_DURATION.with_label_values(&["destroy"]).start_timer();
         for qos in QOS_CLASSES {
             let name = self.qos_name(qos).pod(uid);
             let dirs: Vec<_> = self.layout.all_dirs(&self.path(&name)).filter(|dir| dir.is_dir()).collect();
@@ -201,6 +216,8 @@ impl Cgroups {
     }
 
     fn ensure(&self, name: &CgroupName, limits: &Limits, unlisted: UnlistedHugePages) -> Result<(), Error> {
+        let operation = if self.memory_dir(name).exists() { "update" } else { "create" };
+        let _timer = OPERATION_DURATION.with_label_values(&[operation]).start_timer();
         let rounded = self.systemd.as_ref().map(|_| systemd::rounded(limits));
         let limits = rounded.as_ref().unwrap_or(limits);
         if let Some(systemd) = &self.systemd {

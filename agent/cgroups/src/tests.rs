@@ -244,3 +244,66 @@ fn a_loaded_slice_is_taken_over_and_a_refusal_is_reported() {
         .unwrap();
     assert_eq!(tree.get(&format!("{SLICE}/memory.max")), "67108864");
 }
+
+#[test]
+fn both_versions_give_the_same_stats_and_none_for_a_missing_cgroup() {
+    let pressure = "some avg10=0.00 total=9000\nfull avg10=0.00 total=8000\n";
+    let (v1, v2) = (Tree::new(), Tree::v2(&[]));
+    for (file, text) in [
+        (
+            "cpu.stat",
+            "user_usec 30000\nsystem_usec 10000\nnr_periods 7\nnr_throttled 5\nthrottled_usec 2000\n",
+        ),
+        ("memory.stat", "file_mapped 11\nfile 12\n"),
+        ("memory.swap.current", "13\n"),
+        ("memory.events", "max 14\noom 1\noom_kill 2\n"),
+        ("io.stat", "7:0 8:16 rbytes=512 wbytes=4096 rios=1 wios=3 dbytes=0 dios=0\n7:1 \n"),
+        ("io.pressure", pressure),
+    ] {
+        v2.put(&format!("pod/crio-abc.scope/{file}"), text);
+    }
+    v2.put("pod/crio-conmon-abc.scope/cpu.stat", "");
+    for (hierarchy, file, text) in [
+        ("cpu", "cpu.stat", "nr_periods 7\nnr_throttled 5\nthrottled_time 2000000\n"),
+        ("cpu", "cpuacct.stat", "user 3\nsystem 1\n"),
+        (
+            "memory",
+            "memory.stat",
+            "total_cache 12\ntotal_mapped_file 11\ntotal_swapcached 1\ntotal_swap 13\n",
+        ),
+        ("memory", "memory.failcnt", "14\n"),
+        ("memory", "memory.oom_control", "oom_kill_disable 0\noom_kill 2\n"),
+        ("blkio", "blkio.throttle.io_serviced_recursive", "8:16 Read 1\n8:16 Write 3\nTotal 4\n"),
+        ("blkio", "blkio.throttle.io_service_bytes_recursive", "8:16 Read 512\n8:16 Write 4096\n"),
+        ("unified", "io.pressure", pressure),
+    ] {
+        v1.put(&format!("{hierarchy}/pod/abc/{file}"), text);
+    }
+    let layout = v1.layout(&[
+        ("/unified", "cgroup2", "nsdelegate"),
+        ("/cpu", "cgroup", "cpu,cpuacct"),
+        ("/memory", "cgroup", "memory"),
+        ("/blkio", "cgroup", "blkio"),
+    ]);
+    let millis = |millis| Some(std::time::Duration::from_millis(millis));
+    let expected = Stats {
+        periods: Some(7),
+        throttled_periods: Some(5),
+        throttled: millis(2),
+        user: millis(30),
+        system: millis(10),
+        mapped_file_bytes: Some(11),
+        cache_bytes: Some(12),
+        swap_bytes: Some(13),
+        limit_hits: Some(14),
+        oom_kills: Some(2),
+        io: [("8:16".to_owned(), DeviceIo { reads: 1, writes: 3, read_bytes: 512, written_bytes: 4096 })]
+            .into(),
+        io_pressure: Pressure { some: millis(9), full: millis(8) },
+        ..Stats::default()
+    };
+    for cgroups in [Cgroups::new(layout.unwrap(), None, "/").unwrap(), v2.cgroups(None)] {
+        assert_eq!(cgroups.stats(&cgroups.container_path("/pod", "abc").unwrap()), expected);
+        assert_eq!(cgroups.stats("/gone"), Stats::default());
+    }
+}

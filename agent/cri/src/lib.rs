@@ -7,12 +7,14 @@
 mod devices;
 mod error;
 pub mod labels;
+mod metrics;
 mod reply;
+mod sandbox_info;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
 use prost::Message;
@@ -91,8 +93,10 @@ macro_rules! call {
     ($client:expr, $method:ident, $message:expr, $timeout:expr) => {{
         let mut request = tonic::Request::new($message);
         request.set_timeout($timeout.min(MAX_TIMEOUT));
+        let began = Instant::now();
         // Boxed, so that the futures of callers stay small.
-        Box::pin($client.$method(request)).await.map(tonic::Response::into_inner).map_err(Error::from)
+        let result = Box::pin($client.$method(request)).await.map(tonic::Response::into_inner);
+        metrics::record(stringify!($method), began, result)
     }};
 }
 
@@ -137,7 +141,9 @@ impl Cri {
     }
 
     async fn list<T: Message + Default>(&self, method: &str, request: impl Message) -> Result<Vec<T>> {
-        Ok(Box::pin(reply::list(&self.runtime, method, request.encode_to_vec())).await?)
+        let began = Instant::now();
+        let result = Box::pin(reply::list(&self.runtime, method, request.encode_to_vec())).await;
+        metrics::record(method, began, result)
     }
 
     /// The runtime's name and version.
@@ -289,8 +295,9 @@ impl Cri {
             }
             Ok(())
         };
-        Box::pin(reply::call(&self.runtime, "ExecSync", request.encode_to_vec(), deadline, max_bytes, set))
-            .await?;
+        let (request, began) = (request.encode_to_vec(), Instant::now());
+        let call = Box::pin(reply::call(&self.runtime, "ExecSync", request, deadline, max_bytes, set));
+        metrics::record("exec_sync", began, call.await)?;
         Ok(response)
     }
 

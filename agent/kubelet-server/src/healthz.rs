@@ -4,12 +4,13 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use skiff_metrics::slis::Slis;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -22,6 +23,8 @@ use crate::response::{HttpError, Result, TEXT, whole};
 /// Of the port without TLS, where a connection has one request.
 const MAX_CONNECTIONS: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+static SLIS: LazyLock<Slis> = LazyLock::new(Slis::default);
 
 /// Serves `/healthz` alone, without TLS or authentication, until it is dropped: `healthzPort`.
 pub async fn serve_healthz(listener: TcpListener, host: Arc<dyn Host>) {
@@ -54,7 +57,15 @@ fn route(host: &dyn Host, request: &Request) -> Result {
 
 /// `ping` and `log` pass whenever the server answers: logging is synchronous, with no flush to get stuck.
 fn checks(host: &dyn Host) -> [(&'static str, std::result::Result<(), String>); 3] {
-    [("ping", Ok(())), ("log", Ok(())), ("syncloop", host.health())]
+    let results = [("ping", Ok(())), ("log", Ok(())), ("syncloop", host.health())];
+    results.iter().for_each(|(name, result)| SLIS.observe("healthz", name, result.is_ok()));
+    results
+}
+
+/// `/metrics/slis`, after one more run of the checks.
+pub(crate) fn slis(host: &dyn Host) -> String {
+    let _ = checks(host);
+    SLIS.render()
 }
 
 pub(crate) fn all(host: &dyn Host, query: &Query) -> Result {

@@ -8,6 +8,9 @@ use prometheus::{
 
 use crate::pods::Pods;
 
+/// The kubelet's share of the process's registry: what the CRI client, the cgroups and the volumes record.
+const SHARED_PREFIXES: [&str; 3] = ["kubelet_", "storage_operation_", "volume_manager_"];
+
 pub(crate) struct Metrics {
     registry: Registry,
     probe_registry: Registry,
@@ -21,6 +24,7 @@ pub(crate) struct Metrics {
     pub(crate) pod_start_duration: Histogram,
     pub(crate) pod_worker_duration: HistogramVec,
     pub(crate) relist_duration: Histogram,
+    pub(crate) relist_interval: Histogram,
     pub(crate) probes: IntCounterVec,
 }
 
@@ -33,6 +37,7 @@ fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: prometh
 impl Metrics {
     pub(crate) fn new(node_name: &str) -> Metrics {
         let (registry, probe_registry) = (Registry::new(), Registry::new());
+        skiff_metrics::component::set_version(crate::VERSION);
         let r = &registry;
         let counter = |name, help| register(r, IntCounter::new(name, help));
         let counters =
@@ -50,6 +55,9 @@ impl Metrics {
         let worker = HistogramOpts::new("kubelet_pod_worker_duration_seconds", "One sync of one pod.");
         let relist =
             HistogramOpts::new("kubelet_pleg_relist_duration_seconds", "One list of all containers.");
+        let interval =
+            HistogramOpts::new("kubelet_pleg_relist_interval_seconds", "From one such list to the next.")
+                .buckets(skiff_metrics::exponential(0.25, 2.0, 12));
         let probe_labels = ["probe_type", "result", "container", "pod", "namespace", "pod_uid"];
         let probes =
             IntCounterVec::new(Opts::new("prober_probe_total", "Probes by their result."), &probe_labels);
@@ -82,6 +90,7 @@ impl Metrics {
             pod_start_duration: register(r, Histogram::with_opts(pod_start)),
             pod_worker_duration: register(r, HistogramVec::new(worker, &["operation_type"])),
             relist_duration: register(r, Histogram::with_opts(relist)),
+            relist_interval: register(r, Histogram::with_opts(interval)),
             probes: register(&probe_registry, probes),
             registry,
             probe_registry,
@@ -93,7 +102,7 @@ impl Metrics {
         let running: Vec<usize> = pods.all().iter().map(|handle| handle.state().running.len()).collect();
         self.running_pods.set(running.iter().filter(|containers| **containers > 0).count() as i64);
         self.running_containers.with_label_values(&["running"]).set(running.iter().sum::<usize>() as i64);
-        text(&self.registry)
+        text(&self.registry) + skiff_metrics::component::render(&SHARED_PREFIXES).as_str()
     }
 
     /// The answer of `/metrics/probes`.

@@ -182,10 +182,14 @@ async fn dispatch_events(context: &Context) -> skiff_cri::Result<()> {
 struct Lister {
     /// The state of each sandbox and container, by the UID of its pod.
     pods: HashMap<String, BTreeMap<String, i32>>,
+    last_relist: Option<Instant>,
 }
 
 impl Lister {
     async fn relist(&mut self, context: &Context) -> skiff_cri::Result<()> {
+        if let Some(last) = self.last_relist.replace(Instant::now()) {
+            context.metrics.relist_interval.observe(last.elapsed().as_secs_f64());
+        }
         let _timer = context.metrics.relist_duration.start_timer();
         let (sandboxes, containers) =
             tokio::try_join!(context.cri.sandboxes(None), context.cri.containers(None))?;

@@ -4,6 +4,7 @@
 //!
 //! Upstream: `pkg/kubelet/stats` and `pkg/kubelet/server/stats`.
 
+mod details;
 mod filesystem;
 mod node;
 mod persistent;
@@ -19,10 +20,12 @@ mod swap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use details::{Details, Packets, Sandbox};
 pub use node::{Filesystem, Level, Machine, NodeResources};
 pub use persistent::{Meter, PersistentVolumes, PodVolumeStats, PvcReference, SummaryWithVolumes, Tracked};
 pub use procfs::{memory_capacity, swap};
 pub use provider::Provider;
+pub use skiff_cgroups::{DeviceIo, Stats as CgroupStats};
 pub use summary::*;
 pub use swap::SwapUsage;
 

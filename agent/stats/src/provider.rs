@@ -11,6 +11,7 @@ use skiff_kube::core::Pod;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 
+use crate::details::{self, Details};
 use crate::filesystem::FsInfo;
 use crate::pods::value;
 use crate::rates::Rates;
@@ -32,6 +33,7 @@ pub struct Provider {
     image_dir: OnceLock<PathBuf>,
     rates: Arc<Rates>,
     summaries: Semaphore,
+    details: details::Reader,
     /// Locked while directories are walked, which askers of CPU and memory alone never wait for.
     storage: Arc<Mutex<Storage>>,
     persistent_volumes: PersistentVolumes,
@@ -54,6 +56,7 @@ impl Provider {
             root_dir,
             image_dir: OnceLock::new(),
             rates: Arc::default(),
+            details: details::Reader::default(),
             summaries: Semaphore::new(MAX_SUMMARIES),
             persistent_volumes: PersistentVolumes::default(),
         }
@@ -112,6 +115,12 @@ impl Provider {
             Ok(summary)
         })
         .await?
+    }
+
+    /// What cAdvisor reports of a summary's subjects beyond that summary.
+    pub async fn details(&self, summary: Arc<Summary>) -> Result<Details, Error> {
+        let _permit = self.summaries.acquire().await;
+        self.details.read(&self.cri, self.cgroups.clone(), summary).await
     }
 
     /// The swap usage of what a summary lists.

@@ -14,9 +14,9 @@ use crate::Error;
 use crate::rates::Rates;
 
 /// The deadline of each call. A shim that hangs holds up every call that covers its sandbox.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How many sandboxes are asked at once.
-const PARALLEL_CALLS: usize = 4;
+pub(crate) const PARALLEL_CALLS: usize = 4;
 
 /// What the runtime reports of one pod.
 pub(crate) struct Reported {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::empty_dir::{self, Medium};
 use crate::error::PathError;
 use crate::memory::Owner;
+use crate::metrics::VolumeMetrics;
 use crate::projected::{self, Inputs, Pass, Tokens};
 use crate::spec::{self, Projected, Source};
 use crate::{DiskUsage, atomic_writer, blocking, check_limits, host_path, layout, nested, sub_path};
@@ -165,11 +166,19 @@ struct State {
     hasher: RandomState,
     tokens: Tokens,
     backoff: Backoff,
+    metrics: VolumeMetrics,
 }
 
 impl State {
     fn new() -> Self {
-        Self { volume: None, digest: None, hasher: RandomState::new(), tokens: Tokens::new(), backoff: RETRY }
+        Self {
+            volume: None,
+            digest: None,
+            hasher: RandomState::new(),
+            tokens: Tokens::new(),
+            backoff: RETRY,
+            metrics: VolumeMetrics::default(),
+        }
     }
 
     async fn reconcile(
@@ -178,7 +187,23 @@ impl State {
         name: &str,
         inputs: Inputs<'_>,
     ) -> Result<(), VolumeError> {
-        self.volume = Some(match spec::source(inputs.pod, name)? {
+        let source = spec::source(inputs.pod, name)?;
+        if self.volume.is_none() {
+            self.metrics.start(source.plugin());
+        }
+        let result = self.set_up(pod_dir, name, source, inputs).await;
+        self.metrics.finish(self.volume.is_some());
+        result
+    }
+
+    async fn set_up(
+        &mut self,
+        pod_dir: &PodDir,
+        name: &str,
+        source: Source<'_>,
+        inputs: Inputs<'_>,
+    ) -> Result<(), VolumeError> {
+        self.volume = Some(match source {
             Source::Projected(volume) => return self.project(pod_dir, name, &volume, inputs).await,
             _ if self.volume.is_some() => return Ok(()),
             Source::EmptyDir(source) => {

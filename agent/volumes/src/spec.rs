@@ -19,6 +19,18 @@ pub(crate) enum Source<'a> {
     Projected(Projected<'a>),
 }
 
+impl Source<'_> {
+    /// The name of upstream's plugin, without `kubernetes.io/`.
+    pub(crate) fn plugin(&self) -> &'static str {
+        match self {
+            Source::EmptyDir(_) => "empty-dir",
+            Source::HostPath(_) => "host-path",
+            Source::Image(_) => "image",
+            Source::Projected(volume) => volume.plugin,
+        }
+    }
+}
+
 /// A projected volume; or a configMap, secret or downwardAPI volume, as one with a single source.
 pub(crate) struct Projected<'a> {
     /// Names the folder that holds the volumes of this kind.

@@ -68,6 +68,7 @@ struct Ready {
     gid: Option<i64>,
     csi: Option<skiff_csi::Mount>,
     _tracked: Option<skiff_stats::Tracked>,
+    _metrics: Option<Box<skiff_volumes::VolumeMetrics>>,
 }
 
 /// The persistent and CSI volumes of one pod. Dropping it unmounts nothing, and a new one adopts what is there.

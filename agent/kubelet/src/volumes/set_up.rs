@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use skiff_kube::Object;
 use skiff_kube::core::{PersistentVolume, Pod};
-use skiff_volumes::{FsGroup, MountOptions, Mounted, Mounter, VolumeError};
+use skiff_volumes::{FsGroup, MountOptions, Mounted, Mounter, VolumeError, VolumeMetrics};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -61,9 +61,12 @@ impl Operation {
     pub(super) async fn run(self) -> Ready {
         let began = Instant::now();
         let mut recorded: Option<(String, Instant)> = None;
+        let mut metrics = Box::<VolumeMetrics>::default();
         loop {
-            let failure = match self.attempt().await {
-                Ok(ready) => return ready,
+            let result = self.attempt(&mut metrics).await;
+            metrics.finish(result.is_ok());
+            let failure = match result {
+                Ok(ready) => return Ready { _metrics: Some(metrics), ..ready },
                 Err(failure) => failure,
             };
             let (reason, min_pause, quiet) = match failure {
@@ -82,7 +85,7 @@ impl Operation {
         }
     }
 
-    async fn attempt(&self) -> Result<Ready, Failure> {
+    async fn attempt(&self, metrics: &mut VolumeMetrics) -> Result<Ready, Failure> {
         let failed = |error| Failure::Mount(self.name.clone(), error);
         match &self.source {
             Source::Claim { name, is_ephemeral, read_only } => {
@@ -95,10 +98,16 @@ impl Operation {
                 acquired.map_err(|error| Failure::Exclusive(volume.name().to_owned(), error))?;
                 let gid =
                     volume.annotation(GID_ANNOTATION).and_then(|gid| gid.parse::<u32>().ok()).map(i64::from);
+                metrics.start(&plugin(&volume));
                 Ok(Ready { gid, ..self.persistent(Arc::new(volume), *read_only).await? })
             }
-            Source::Csi(source) => self.csi(skiff_csi::Source::Inline(source.clone())).await.map_err(failed),
+            Source::Csi(source) => {
+                // Without the driver, of which a pod can name any.
+                metrics.start("csi");
+                self.csi(skiff_csi::Source::Inline(source.clone())).await.map_err(failed)
+            }
             Source::Nfs(source) => {
+                metrics.start("nfs");
                 let mounted =
                     self.watched(self.mounter.nfs(&self.name, source, &MountOptions::default())).await;
                 Ok(self.mounted(mounted.map_err(failed)?))
@@ -201,5 +210,16 @@ impl Operation {
 
     fn warn(&self, reason: &str, message: String) {
         self.context.recorder.warning(&self.pod.reference(), reason, message);
+    }
+}
+
+/// The name of upstream's plugin, without `kubernetes.io/`.
+fn plugin(volume: &PersistentVolume) -> String {
+    let spec = volume.spec.clone().unwrap_or_default();
+    match &spec.csi {
+        Some(csi) => format!("csi:{}", csi.driver),
+        None if spec.local.is_some() => "local-volume".to_owned(),
+        None if spec.host_path.is_some() => "host-path".to_owned(),
+        None => claim::source_kind(&spec).to_owned(),
     }
 }
