@@ -73,6 +73,7 @@ impl Server {
                 summary::get(&*self.stats()?, &self.host.pods(), query.flag("only_cpu_and_memory")).await
             }
             ("metrics", []) => Ok(metrics::kubelet(&*self.host).await),
+            ("metrics", ["slis"]) => Ok(whole(metrics::CONTENT_TYPE, healthz::slis(&*self.host))),
             ("metrics", ["probes"]) => Ok(whole(metrics::CONTENT_TYPE, self.host.probe_metrics())),
             ("metrics", ["resource"]) => Ok(metrics::resource(&*self.stats()?, &self.host.pods()).await),
             ("metrics", ["cadvisor"]) => Ok(metrics::cadvisor(&*self.stats()?, &self.host.pods()).await),
