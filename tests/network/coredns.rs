@@ -59,6 +59,7 @@ fn coredns_answers_pods_with_its_custom_config_map_until_the_switch_back() {
             slices
                 .iter()
                 .flat_map(|slice| items(&slice["endpoints"]))
+                .filter(|endpoint| endpoint["targetRef"]["kind"] == "Pod")
                 .filter(|endpoint| endpoint["conditions"]["ready"] == true)
                 .count(),
             0,

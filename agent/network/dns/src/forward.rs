@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RecordType};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::cache::{Cache, Entry};
 use crate::exchange::{ExchangeError, exchange};
 use crate::limit::Throttle;
+use crate::metrics;
 use crate::wire::{Answer, Request};
 
 /// Servers in one list.
@@ -97,8 +99,10 @@ impl Drop for InflightWaiter<'_> {
 
 impl Forwarder {
     pub(crate) fn cached(&self, key: &Key) -> Option<Answer> {
-        let entry = self.cache.lock().get(key)?;
-        Some(entry.answer())
+        let entry = self.cache.lock().get(key);
+        let answer = entry.map(|entry| entry.answer());
+        metrics::looked_up(answer.as_ref());
+        answer
     }
 
     /// SERVFAIL if no server answers in time.
@@ -128,12 +132,13 @@ impl Forwarder {
             if let Some(server) = next {
                 waiting.retain(|other| *other != server);
                 waiting.push(server);
-                attempts.push(async move { (server, exchange(server, key).await) });
+                attempts.push(async move { (server, Instant::now(), exchange(server, key).await) });
             } else if waiting.is_empty() {
                 break;
             }
             next = tokio::select! {
-                Some((server, outcome)) = attempts.next() => {
+                Some((server, began, outcome)) = attempts.next() => {
+                    record(server, &outcome, began.elapsed());
                     waiting.retain(|other| *other != server);
                     self.note(server, !matches!(outcome, Err(ExchangeError::Io(_))));
                     match outcome {
@@ -170,5 +175,13 @@ impl Forwarder {
         if !responded {
             silent.insert(server, Instant::now());
         }
+    }
+}
+
+fn record(server: SocketAddr, outcome: &Result<(Vec<u8>, Message), ExchangeError>, took: Duration) {
+    match outcome {
+        Ok((_, message)) => metrics::forwarded(server, message.metadata.response_code, took),
+        Err(ExchangeError::Code(code)) => metrics::forwarded(server, *code, took),
+        Err(_) => {}
     }
 }

@@ -10,6 +10,7 @@
 //! custom       the ConfigMap skiff-dns: hosts, rewrites, stub domains, upstreams, clients
 //! corefile     the ConfigMap coredns-custom
 //! forward      fail-over and coalescing; `exchange` asks one server, `cache` keeps answers
+//! metrics      CoreDNS's series, which `exporter` serves
 //! sync         follows the informers; `snapshot` is the saved copy, `resolv_conf` the node's resolvers
 //! ```
 //!
@@ -19,9 +20,11 @@ mod cache;
 mod corefile;
 mod custom;
 mod exchange;
+mod exporter;
 mod forward;
 mod limit;
 mod listen;
+mod metrics;
 mod name;
 mod process;
 mod quota;
@@ -64,6 +67,7 @@ pub const CONFIG_MAP: &str = "skiff-dns";
 /// The name under which the binary is invoked for [`run_process`].
 pub const PROCESS_NAME: &str = "skiff-dns";
 const PORT: u16 = 53;
+const METRICS_PORT: u16 = 9153;
 /// Failures to listen that may wait for their events; further ones are only logged.
 const MAX_PENDING_FAILURES: usize = 16;
 

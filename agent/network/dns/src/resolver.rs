@@ -174,16 +174,21 @@ impl Resolver {
     }
 
     /// Whether a client is a pod, the node itself, or in the ConfigMap's `clients`, which default to private addresses.
-    pub(crate) fn serves(&self, client: IpAddr) -> bool {
+    pub(crate) fn is_client(&self, client: IpAddr) -> bool {
         let Config { cluster_cidrs, node_ips, addresses, .. } = &self.config;
-        let served = cluster_cidrs.iter().any(|cidr| cidr.contains(&client))
+        cluster_cidrs.iter().any(|cidr| cidr.contains(&client))
             || client.is_loopback()
             || node_ips.contains(&client)
             || addresses.contains(&client)
             || match &self.state.read().custom.clients[..] {
                 [] => self.config.any_client || is_private(client),
                 listed => listed.iter().any(|cidr| cidr.contains(&client)),
-            };
+            }
+    }
+
+    /// As [`Resolver::is_client`], and logs a refusal.
+    pub(crate) fn serves(&self, client: IpAddr) -> bool {
+        let served = self.is_client(client);
         if !served && self.refusals.allows() {
             tracing::warn!(
                 %client,

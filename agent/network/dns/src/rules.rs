@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 use skiff_nftables::{CommandError, Family, Nft, delete_table};
 
-use crate::PORT;
+use crate::{METRICS_PORT, PORT};
 
 pub(crate) const TABLE: &str = "skiff-dns";
 /// Before `raw`.
@@ -42,6 +42,7 @@ fn table(sockets: &[SocketAddr]) -> String {
             let _ =
                 writeln!(output, "{ip} saddr {address} {protocol} sport {port} {protocol} sport set {PORT}");
         }
+        let _ = writeln!(input, "{ip} daddr {address} tcp dport {METRICS_PORT} accept");
         // The host's other servers are not to be reached at this address.
         let _ = writeln!(input, "{ip} daddr {address} meta l4proto {{ tcp, udp, sctp }} reject");
     }

@@ -1,5 +1,6 @@
 //! Serves queries by UDP and TCP, within limits. CoreDNS: `core/dnsserver`.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
@@ -19,10 +20,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::exchange::{read_frame, write_frame};
 use crate::limit::{Limit, Permit, Throttle};
-use crate::resolv_conf;
 use crate::resolver::{Pending, Resolution, Resolver};
 use crate::sockets::Sockets;
 use crate::wire::{Answer, MAX_QUERY, Request, Transport};
+use crate::{exporter, metrics, resolv_conf};
 
 /// Queries that wait for upstream servers.
 pub(crate) const MAX_FORWARDS: usize = 1000;
@@ -66,13 +67,19 @@ impl Server {
         })
     }
 
-    /// Serves the sockets and watches the node's resolvers. Queries that it has read are answered even after a drop.
+    /// Serves the sockets and the metrics, and watches the node's resolvers. Queries that it has read are answered
+    /// even after a drop.
     pub(crate) async fn serve(self: &Arc<Self>, sockets: &[Sockets]) -> io::Result<Infallible> {
         let mut tasks = JoinSet::new();
         for pair in sockets {
             let Sockets { udp, tcp, .. } = pair.try_clone()?;
             tasks.spawn(self.clone().serve_udp(udp.try_into()?));
             tasks.spawn(self.clone().serve_tcp(tcp.try_into()?));
+        }
+        let config = &self.resolver.config;
+        let addresses: BTreeSet<IpAddr> = config.addresses.iter().chain(&config.node_ips).copied().collect();
+        for address in addresses {
+            tasks.spawn(exporter::run(self.resolver.clone(), address));
         }
         tokio::select! {
             Some(Err(panic)) = tasks.join_next() => Err(io::Error::other(panic)),
@@ -119,11 +126,23 @@ impl Server {
         permit
     }
 
+    /// Encodes and counts a response; returns whether there is one. The node's own probes are not counted.
+    fn encode(&self, client: IpAddr, request: &Request, answer: &Answer, response: &mut Vec<u8>) -> bool {
+        let (is_encoded, probe) = (request.encode(answer, response).is_ok(), &self.resolver.probe);
+        let is_probe = request
+            .query()
+            .is_ok_and(|query| query.query_type == probe.query_type && query.name == probe.name);
+        if is_encoded && !is_probe {
+            metrics::responded(client, request, answer.code, response.len());
+        }
+        is_encoded
+    }
+
     /// The response to a query that upstream servers answer.
     async fn forward(&self, request: Request, pending: Box<Pending>, permit: Permit) -> Option<Vec<u8>> {
         let (answer, mut response) = (self.resolver.forward(pending).await, Vec::new());
         self.resolver.log(permit.client, &request, &answer);
-        request.encode(&answer, &mut response).ok().map(|()| response)
+        self.encode(permit.client, &request, &answer, &mut response).then_some(response)
     }
 
     /// A response that cannot be sent at once is dropped, so that one slow client holds up no other.
@@ -140,7 +159,7 @@ impl Server {
             let Some(request) = Request::decode(&packet[..length], Transport::Udp) else { continue };
             match self.admit(&request, client.ip()) {
                 Admitted::Now(answer) => {
-                    if request.encode(&answer, &mut response).is_ok() {
+                    if self.encode(client.ip(), &request, &answer, &mut response) {
                         let _ = socket.try_send_to(&response, client);
                     }
                 }
@@ -210,7 +229,7 @@ impl Server {
                 Some(request) = queries.next(), if forwards.len() < MAX_PIPELINED => match self.admit(&request, client) {
                     Admitted::Now(answer) => {
                         let mut response = Vec::new();
-                        request.encode(&answer, &mut response).ok().map(|()| response)
+                        self.encode(client, &request, &answer, &mut response).then_some(response)
                     }
                     Admitted::Later(pending, permit) => {
                         forwards.push(self.forward(request, pending, permit));

@@ -28,16 +28,7 @@ impl Sockets {
     }
 
     pub(crate) fn bind(at: SocketAddr) -> io::Result<Sockets> {
-        let open = |kind: Type| {
-            let socket = Socket::new(Domain::for_address(at), kind, None)?;
-            socket.set_nonblocking(true)?;
-            // No interface has the address.
-            if at.is_ipv4() { socket.set_freebind_v4(true) } else { socket.set_freebind_v6(true) }?;
-            // For TCP this allows connections in TIME_WAIT; for UDP it would share the port.
-            socket.set_reuse_address(kind == Type::STREAM)?;
-            socket.bind(&at.into()).map(|()| socket)
-        };
-        let (udp, tcp) = (open(Type::DGRAM)?, open(Type::STREAM)?);
+        let (udp, tcp) = (open(at, Type::DGRAM)?, open(at, Type::STREAM)?);
         for (socket, bytes) in [(&udp, UDP_BUFFER), (&tcp, TCP_BUFFER)] {
             socket.set_recv_buffer_size(bytes)?;
             socket.set_send_buffer_size(bytes)?;
@@ -45,4 +36,21 @@ impl Sockets {
         tcp.listen(BACKLOG)?;
         Sockets::new(udp.into(), tcp.into())
     }
+}
+
+/// A TCP listener alone.
+pub(crate) fn listen(at: SocketAddr) -> io::Result<TcpListener> {
+    let socket = open(at, Type::STREAM)?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
+
+fn open(at: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(at), kind, None)?;
+    socket.set_nonblocking(true)?;
+    // No interface has the address.
+    if at.is_ipv4() { socket.set_freebind_v4(true) } else { socket.set_freebind_v6(true) }?;
+    // For TCP this allows connections in TIME_WAIT; for UDP it would share the port.
+    socket.set_reuse_address(kind == Type::STREAM)?;
+    socket.bind(&at.into()).map(|()| socket)
 }

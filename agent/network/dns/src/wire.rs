@@ -1,5 +1,7 @@
 //! Queries and responses on the wire: checks, EDNS and truncation. RFC 1035 and RFC 6891.
 
+use std::time::Instant;
+
 use hickory_proto::ProtoError;
 use hickory_proto::op::{
     Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode,
@@ -33,6 +35,9 @@ pub(crate) struct Request {
     /// The size limit of the response.
     pub(crate) room: u16,
     error: Option<ResponseCode>,
+    pub(crate) transport: Transport,
+    pub(crate) bytes: usize,
+    pub(crate) received: Instant,
 }
 
 /// What a response says.
@@ -61,7 +66,17 @@ impl Request {
             return None;
         }
         let room = if transport == Transport::Udp { PLAIN_UDP } else { u16::MAX };
-        let mut request = Request { metadata, query: None, edns: false, dnssec_ok: false, room, error: None };
+        let mut request = Request {
+            metadata,
+            query: None,
+            edns: false,
+            dnssec_ok: false,
+            room,
+            error: None,
+            transport,
+            bytes: packet.len(),
+            received: Instant::now(),
+        };
         request.error = request.read(&mut decoder, counts).err();
         Some(request)
     }

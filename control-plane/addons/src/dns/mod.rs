@@ -1,7 +1,7 @@
 //! The server's part of the cluster DNS: the Service `kube-dns`, and CoreDNS where that is the provider.
 //!
 //! Both providers are one Addon, so a switch prunes what the other had. The Service keeps its selector under the
-//! built-in DNS, so that the endpoint controllers empty its endpoints instead of abandoning them.
+//! built-in DNS, by which the endpoint controller lists the nodes' metrics ports in place of CoreDNS's pods.
 //!
 //! Upstream: `manifests/coredns.yaml` of K3s.
 
@@ -19,8 +19,8 @@ const FILE: &str = "coredns.yaml";
 const SERVICE: &str = include_str!("../../manifests/kube-dns.yaml");
 const COREDNS: &str = include_str!("../../manifests/coredns.yaml");
 /// A label that keeps service proxies from translating an address at which each node answers.
-const BUILTIN_METADATA: &str = "    service.kubernetes.io/service-proxy-name: skiff-dns";
-const COREDNS_METADATA: &str = r#"  annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9153"}"#;
+const BUILTIN_LABEL: &str = "    service.kubernetes.io/service-proxy-name: skiff-dns";
+const ANNOTATIONS: &str = r#"  annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9153"}"#;
 
 /// The addresses of the Service `kube-dns`.
 #[derive(Debug)]
@@ -55,14 +55,15 @@ impl ClusterIps {
     /// The manifest for the DNS server in every node. It is empty if the Service can have no address.
     pub fn builtin(&self) -> Packaged {
         let template = if self.0.is_empty() { "" } else { SERVICE };
-        Packaged::new(FILE, template, &[("METADATA", BUILTIN_METADATA), ("ADDRESSES", &self.fields())])
+        let metadata = format!("{BUILTIN_LABEL}\n{ANNOTATIONS}");
+        Packaged::new(FILE, template, &[("METADATA", metadata.as_str()), ("ADDRESSES", &self.fields())])
     }
 
     /// The manifest for CoreDNS. Without an address the Service is allocated any, for a node-local cache to ask.
     pub fn coredns(&self, cluster_domain: &str, system_default_registry: &str) -> Packaged {
         let image = json!(images::in_registry(images::COREDNS, system_default_registry)).to_string();
         let variables = [
-            ("METADATA", COREDNS_METADATA),
+            ("METADATA", ANNOTATIONS),
             ("ADDRESSES", &self.fields()),
             ("CLUSTER_DOMAIN", cluster_domain),
             ("IMAGE", &image),

@@ -231,3 +231,12 @@ async fn a_pipelined_query_does_not_wait_for_a_forwarded_one_and_both_outlast_a_
         assert_eq!(summary(&Message::from_vec(&response).unwrap()), expected);
     }
 }
+
+#[test]
+fn a_public_address_gets_metrics_only_if_it_is_a_node() {
+    let dns = Dns::new();
+    dns.node("far", "203.0.113.1");
+    let allowed = ["10.42.0.9", "203.0.113.1", "203.0.113.2"]
+        .map(|client| crate::exporter::is_allowed(&dns.0, ip(client)));
+    assert_eq!(allowed, [true, true, false]);
+}
