@@ -9,6 +9,7 @@ mod dns;
 mod dual_stack;
 mod egress;
 mod hosts;
+mod monitoring;
 mod outage;
 mod overlay;
 mod policy;

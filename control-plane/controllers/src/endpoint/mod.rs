@@ -8,6 +8,7 @@ mod endpoints;
 mod endpointslice;
 mod endpointslicemirroring;
 mod limits;
+mod node_dns;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -135,6 +136,8 @@ impl Controller for EndpointSliceController {
             self.services.watch(|event| self.on_service_event(event)),
             self.pods.watch(|event| self.on_pod_event(event)),
             self.slices.watch(),
+            self.watch_dns_nodes(),
+            self.watch_dns_provider(),
             self.endpoints.watch(WatchEvent::keys),
         ]
     }
@@ -163,6 +166,7 @@ impl Controller for EndpointSliceController {
         };
         for (index, family) in families.iter().enumerate() {
             let backends = backends::of(&service, &pods, family).inspect_err(report)?;
+            let backends = self.with_dns_nodes(&service, family, backends);
             endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
                 self.zone(node)
             })
