@@ -1,5 +1,6 @@
-"""images.py ARCH FOLDER [PREFIX]: writes an OCI layout with the images of the packaged components, under their pinned
-names; or with the image of Skiff, which has the files of a release below PREFIX in /usr/local.
+"""images.py ARCH FOLDER [PREFIX [BUSYBOX]]: writes an OCI layout with the images of the packaged components, under
+their pinned names; or with the image of Skiff, which has the files of a release below PREFIX in /usr/local; or, given
+the unpacked package busybox-static too, with the image for system-upgrade-controller.
 
 SKIFF_IMAGES_FROM says where the packaged components' come from:
 
@@ -25,6 +26,9 @@ REF_NAME = "org.opencontainers.image.ref.name"
 CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 # The default of the chart skiff-clusters. No registry can have it, so a node never pulls a stranger's image.
 SKIFF_REPOSITORY = "skiff.invalid/skiff"
+SKIFF_TAG = (ROOT / "VERSION").read_text().strip().replace("+", "-")
+# What deploy/upgrade/upgrade.sh runs within its image.
+APPLETS = "awk cat chroot cmp cp dirname env grep rm sed sh sleep timeout uname"
 # Of each stand-in: the script that installs the program, the program, its place in the image, and the user.
 STAND_INS = {
     "HELM": ("tests/kubernetes.sh", "kubernetes/bin/helm", "usr/bin/helm", "1000"),
@@ -120,15 +124,29 @@ def skiff_image(arch: str, folder: Path, prefix: Path) -> dict:
     files = {f"usr/local/{path.relative_to(prefix)}": path for path in prefix.rglob("*") if path.is_file()}
     links = {os.environ["LIBRARIES_LINK"][1:]: "/usr/local/lib/skiff/lib"}
     links |= {f"usr/local/bin/{name}": "skiff" for name in ("kubectl", "ctr", "k3kcli")}
-    tag = (ROOT / "VERSION").read_text().strip().replace("+", "-")
     layer = layer_with(prefix / "bin/skiff", files, links)
-    return add_image(folder, arch, f"{SKIFF_REPOSITORY}:{tag}", layer, {"Entrypoint": ["/usr/local/bin/skiff"]})
+    return add_image(folder, arch, f"{SKIFF_REPOSITORY}:{SKIFF_TAG}", layer, {"Entrypoint": ["/usr/local/bin/skiff"]})
 
 
-def main(arch: str, folder: Path, prefix: Path | None = None) -> None:
+def upgrade_image(arch: str, folder: Path, release: Path, busybox: Path) -> dict:
+    files = {f"opt/skiff/{path.relative_to(release)}": path for path in release.rglob("*") if path.is_file()}
+    files["opt/skiff/upgrade.sh"] = ROOT / "deploy/upgrade/upgrade.sh"
+    files["bin/busybox"] = next(busybox.glob("**/bin/busybox"))
+    for name in ("copyright", "PACKAGE"):
+        files[f"usr/share/doc/busybox-static/{name}"] = busybox / "usr/share/doc/busybox-static" / name
+    links = {os.environ["LIBRARIES_LINK"][1:]: "/opt/skiff/lib/skiff/lib"}
+    links |= {f"bin/{name}": "busybox" for name in APPLETS.split()}
+    layer = layer_with(release / "bin/skiff", files, links)
+    settings = {"Entrypoint": ["/opt/skiff/upgrade.sh"], "Env": ["PATH=/bin:/opt/skiff/lib/skiff/bin"]}
+    return add_image(folder, arch, f"{SKIFF_REPOSITORY}-upgrade:{SKIFF_TAG}", layer, settings)
+
+
+def main(arch: str, folder: Path, prefix: Path | None = None, busybox: Path | None = None) -> None:
     source = os.environ.get("SKIFF_IMAGES_FROM") or "docker.io"
     folder.mkdir(parents=True)
-    if prefix:
+    if prefix and busybox:
+        manifests = [upgrade_image(arch, folder, prefix, busybox)]
+    elif prefix:
         manifests = [skiff_image(arch, folder, prefix)]
     else:
         manifests = assemble(arch, folder) if source == "conda-forge" else pull(source, arch, folder)

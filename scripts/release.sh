@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Packs a ready binary into the files of a release; docs/install.md describes them.
 #
-#   release.sh --binary PATH [--arch amd64|arm64|armhf] [--out DIR] [--fast] [archive] [deb] [images] [image]
+#   release.sh --binary PATH [--arch amd64|arm64|armhf] [--out DIR] [--fast] [archive] [deb] [images] [image] [upgrade]
 #
-# By default it makes all four, for this machine, in <build folder>/release. --fast is for tests: it takes
+# By default it makes all five, for this machine, in <build folder>/release. --fast is for tests: it takes
 # any binary and the programs that were downloaded before, and hardly compresses.
 . "$(dirname "$0")/common.sh"
 
@@ -16,12 +16,12 @@ while [ $# -gt 0 ]; do
         shift
         ;;
     --fast) fast=true ;;
-    archive | deb | images | image) parts+=("$1") ;;
+    archive | deb | images | image | upgrade) parts+=("$1") ;;
     *) die "unknown argument $1; the first lines of $0 list them" ;;
     esac
     shift
 done
-[ ${#parts[@]} -gt 0 ] || parts=(archive deb images image)
+[ ${#parts[@]} -gt 0 ] || parts=(archive deb images image upgrade)
 set_architecture "$arch"
 version="$(tr -d '[:space:]' <"$ROOT/VERSION")"
 deb="skiff_${version#v}_$arch.deb"
@@ -59,14 +59,21 @@ make_prefix() {
     [ ! -f /usr/share/doc/libstdc++6/copyright ] || cp /usr/share/doc/libstdc++6/copyright "$doc/libstdc++.copyright"
 }
 
-make_archive() {
+# The content of the archive.
+make_unpacked() {
     make_prefix
-    local folder="$work/skiff-$arch" level=-9 sums
-    ! $fast || level=-1
+    local folder="$work/skiff-$arch" sums
+    [ ! -d "$folder" ] || return 0
     cp -al "$prefix" "$folder"
     install -m 755 "$ROOT/install.sh" "$folder/"
     sums="$(cd "$folder" && find . -type f -printf '%P\0' | LC_ALL=C sort -z | xargs -0 sha256sum)"
     echo "$sums" >"$folder/SHA256SUMS"
+}
+
+make_archive() {
+    make_unpacked
+    local level=-9
+    ! $fast || level=-1
     tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "skiff-$arch" |
         gzip -n "$level" >"$work/new"
     mv "$work/new" "$out/skiff-$arch.tar.gz"
@@ -84,7 +91,7 @@ from_install_script() (
 
 make_deb() {
     make_prefix
-    local root="$work/deb" from="$ROOT/deploy/debian" unit compression=-Zxz
+    local root="$work/package" from="$ROOT/deploy/debian" unit compression=-Zxz
     ! $fast || compression=-Znone
     mkdir -p "$root/DEBIAN" "$root${LIBRARIES_LINK%/*}"
     cp -al "$prefix" "$root/usr"
@@ -106,7 +113,7 @@ make_deb() {
     mv "$work/new" "$out/$deb"
 }
 
-# pack_images <file> [<prefix>]
+# pack_images <file> [<prefix> [<busybox>]]
 pack_images() {
     local level=-12
     ! $fast || level=-1
@@ -126,10 +133,23 @@ make_image() {
         -c skiff-clusters | gzip -n >"$out/skiff-clusters.tgz"
 }
 
+# What the jobs of system-upgrade-controller run, and their Plans.
+make_upgrade() {
+    make_unpacked
+    . "$ROOT/tests/debian.sh"
+    APT_ARCHITECTURE="$arch" unpack_packages "${SKIFF_RUNTIME_SUITE:-sid}" busybox-static ||
+        die "cannot download busybox-static for $arch; this needs apt and a Debian mirror"
+    dpkg-deb --field "$work"/deb/busybox-static*.deb Package Version Source Built-Using \
+        >"$work/unpacked/usr/share/doc/busybox-static/PACKAGE"
+    pack_images "skiff-upgrade-image-$arch.tar.zst" "$work/skiff-$arch" "$work/unpacked"
+    sed "s/^  version: .*/  version: $version/" "$ROOT/deploy/upgrade/plans.yaml" >"$out/skiff-upgrade-plans.yaml"
+}
+
 # Of the files that are there, so that the parts can be made one by one.
 write_checksums() (
     cd "$out"
-    for file in install.sh "skiff-$arch.tar.gz" "$deb" skiff-{airgap-images,image}-"$arch.tar.zst" skiff-clusters.tgz; do
+    for file in install.sh "skiff-$arch.tar.gz" "$deb" skiff-{airgap-images,image,upgrade-image}-"$arch.tar.zst" \
+        skiff-clusters.tgz skiff-upgrade-plans.yaml; do
         [ ! -f "$file" ] || sha256sum "$file"
     done >"sha256sum-$arch.txt"
 )

@@ -9,6 +9,7 @@ mod machine;
 mod released;
 mod runtime;
 mod shells;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

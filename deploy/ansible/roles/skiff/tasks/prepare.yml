@@ -27,7 +27,7 @@
       - "{{ skiff_state_dir }}/firewall"
       - "{{ skiff_host.firewall }}"
       - "{{ [api_port, skiff_settings.port] | map('string') | unique | join(' ') if skiff_is_server else '' }}"
-      - "{{ '2379-2381/tcp' if skiff_is_server and not skiff_settings.external else '' }} 10250/tcp 8472/udp 51820-51821/udp"
+      - "{{ '2379-2381/tcp' if skiff_is_server and not skiff_settings.external else '' }} 9153/tcp 10250/tcp 8472/udp 51820-51821/udp"
       - "{{ groups.k3s_cluster | map('extract', hostvars) | map('skiff.orchestration.node_addresses') | flatten | unique | join(' ') }}"
       - "{{ hostvars[skiff_seed].skiff_settings.cidrs | default(skiff_settings.cidrs) | join(' ') }}"
     stdin: "{{ lookup('ansible.builtin.file', 'firewall.sh') }}"
