@@ -1,22 +1,27 @@
-//! The audit log of the API server, by the flags that K3s's users pass on to theirs:
+//! The audit log and webhook of the API server, by the flags that K3s's users pass on to theirs:
 //! `--kube-apiserver-arg=audit-log-path=...`.
 
 use std::io::{Write, stdout};
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use skiff_apiserver::audit::Audit;
+use skiff_apiserver::audit::{Audit, AuditWebhook, WebhookMode, WebhookOptions};
 use skiff_control_plane::files;
 
+use crate::cli::value;
 use crate::component_args::{Arg, ArgError};
 use skiff_telemetry::logging::{Rotated, Rotation};
 
 /// The audit log's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AuditLog {
-    /// The file; `-` for standard output.
+    /// The file; `-` for standard output, empty for none.
     path: PathBuf,
     policy: PathBuf,
     rotation: Rotation,
+    /// With its kubeconfig.
+    webhook: Option<(PathBuf, WebhookOptions)>,
 }
 
 /// The audit flags, while they are read.
@@ -27,6 +32,10 @@ pub(super) struct AuditArgs {
     days: u32,
     backups: u32,
     megabytes: u32,
+    webhook_config: String,
+    webhook: WebhookOptions,
+    /// The names of those that set `webhook`.
+    webhook_flags: Vec<String>,
 }
 
 impl AuditArgs {
@@ -41,17 +50,57 @@ impl AuditArgs {
             "audit-log-maxage" => self.days = arg.number()?,
             "audit-log-maxbackup" => self.backups = arg.number()?,
             "audit-log-maxsize" => self.megabytes = arg.number()?,
+            "audit-webhook-config-file" => self.webhook_config.clone_from(&arg.value),
+            _ => return self.take_webhook_option(arg),
+        }
+        Ok(true)
+    }
+
+    fn take_webhook_option(&mut self, arg: &Arg) -> Result<bool, ArgError> {
+        let options = &mut self.webhook;
+        let duration = || value::duration(&arg.value).map_err(|why| arg.invalid(why));
+        let not_positive = || arg.invalid("expected a number greater than zero");
+        let count = || arg.value.parse().map(NonZeroUsize::get).map_err(|_| not_positive());
+        match (arg.name.strip_prefix("audit-webhook-").unwrap_or_default(), arg.value.as_str()) {
+            ("mode", "batch") => options.mode = WebhookMode::Batch,
+            ("mode", "blocking") => options.mode = WebhookMode::Blocking,
+            ("mode", "blocking-strict") => options.mode = WebhookMode::BlockingStrict,
+            ("mode", _) => return Err(arg.invalid("expected batch, blocking or blocking-strict")),
+            ("version", "audit.k8s.io/v1") => {}
+            ("initial-backoff" | "batch-initial-backoff", _) => options.initial_backoff = duration()?,
+            ("batch-buffer-size", _) => options.buffer_size = count()?,
+            ("batch-max-size", _) => options.max_size = count()?,
+            ("batch-max-wait", _) => options.max_wait = duration()?,
+            ("batch-throttle-enable", _) => options.throttle = arg.bool()?,
+            ("batch-throttle-burst", text) => {
+                options.throttle_burst = text.parse().map(NonZeroU32::get).map_err(|_| not_positive())?
+            }
+            ("batch-throttle-qps", _) => {
+                let interval = Duration::try_from_secs_f64(arg.number::<f64>()?.recip());
+                options.throttle_interval = interval.map_err(|_| not_positive())?;
+            }
+            ("truncate-enabled", _) => options.truncate = arg.bool()?,
+            ("truncate-max-event-size", _) => options.max_event_bytes = count()?,
+            ("truncate-max-batch-size", _) => options.max_batch_bytes = count()?,
             _ => return Ok(false),
         }
+        self.webhook_flags.push(arg.name.clone());
         Ok(true)
     }
 
     /// The configured log; warns of the flags that have no effect without it.
     pub(super) fn log(self, warnings: &mut Vec<String>) -> Option<AuditLog> {
-        if self.path.is_empty() != self.policy.is_empty() {
-            warnings.push(
-                "audit logging is disabled: it requires both audit-log-path and audit-policy-file".to_owned(),
-            );
+        let webhook =
+            (!self.webhook_config.is_empty()).then(|| (PathBuf::from(&self.webhook_config), self.webhook));
+        let has_backend = !self.path.is_empty() || webhook.is_some();
+        if has_backend == self.policy.is_empty() {
+            let backend = if webhook.is_some() { "audit-webhook-config-file" } else { "audit-log-path" };
+            warnings
+                .push(format!("audit logging is disabled: it requires both {backend} and audit-policy-file"));
+        }
+        for name in self.webhook_flags.iter().filter(|_| webhook.is_none()) {
+            warnings
+                .push(format!("--kube-apiserver-arg {name} has no effect without audit-webhook-config-file"));
         }
         for (name, value) in [("maxage", self.days), ("maxbackup", self.backups), ("maxsize", self.megabytes)]
         {
@@ -62,15 +111,24 @@ impl AuditArgs {
             }
         }
         let rotation = Rotation::new(self.megabytes, self.days, self.backups);
-        (!self.path.is_empty() && !self.policy.is_empty()).then(|| AuditLog {
+        (has_backend && !self.policy.is_empty()).then(|| AuditLog {
             path: self.path.into(),
             policy: self.policy.into(),
             rotation,
+            webhook,
         })
     }
 }
 
 impl AuditLog {
+    /// Reads the webhook's kubeconfig.
+    pub(super) fn webhook(&self) -> Result<Option<AuditWebhook>, String> {
+        let webhook = self.webhook.as_ref().map(|(path, options)| AuditWebhook::load(path, options.clone()));
+        webhook
+            .transpose()
+            .map_err(|error| format!("--kube-apiserver-arg audit-webhook-config-file: {error}"))
+    }
+
     /// Opens the log.
     ///
     /// # Errors
@@ -79,6 +137,7 @@ impl AuditLog {
         let failed = |path: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let policy = std::fs::read(&self.policy).map_err(|e| failed(&self.policy, &e))?;
         let out: Box<dyn Write + Send> = match self.path.to_str() {
+            Some("") => Box::new(std::io::sink()),
             Some("-") => Box::new(stdout()),
             _ => {
                 files::make_dir(files::folder_of(&self.path))?;
@@ -86,7 +145,11 @@ impl AuditLog {
                 Box::new(file.map_err(|e| failed(&self.path, &e))?)
             }
         };
-        Audit::new(&policy, out).map_err(|e| failed(&self.policy, &e))
+        let audit = Audit::new(&policy, out).map_err(|e| failed(&self.policy, &e))?;
+        Ok(match self.webhook()? {
+            Some(webhook) => audit.with_webhook(webhook),
+            None => audit,
+        })
     }
 }
 
@@ -108,6 +171,21 @@ mod tests {
     }
 
     #[test]
+    fn a_webhook_needs_no_log_file() {
+        let (log, warnings) = read(&[
+            "audit-webhook-config-file=/k",
+            "audit-policy-file=/p",
+            "audit-webhook-batch-throttle-qps=0.5",
+        ]);
+        assert_eq!(log.unwrap().unwrap().webhook.unwrap().1.throttle_interval, Duration::from_secs(2));
+        assert!(warnings.is_empty(), "{warnings:?}");
+        assert!(read(&["audit-webhook-mode=batch"]).1[0].contains("without audit-webhook-config-file"));
+        for wrong in ["mode=async", "batch-max-size=0", "batch-throttle-qps=0"] {
+            assert!(read(&[&format!("audit-webhook-{wrong}")]).0.is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
     fn flags_of_the_api_server_are_read() {
         let (log, warnings) = read(&[
             "audit-log-path=/l",
@@ -116,7 +194,10 @@ mod tests {
             "anonymous-auth=false",
         ]);
         let rotation = Rotation::new(0, 3, 0);
-        assert_eq!(log.unwrap(), Some(AuditLog { path: "/l".into(), policy: "/p".into(), rotation }));
+        assert_eq!(
+            log.unwrap(),
+            Some(AuditLog { path: "/l".into(), policy: "/p".into(), rotation, webhook: None })
+        );
         assert!(warnings.is_empty(), "{warnings:?}");
         let (log, warnings) = read(&["audit-log-path=/l", "event-ttl=2h"]);
         assert_eq!(log.unwrap(), None);

@@ -32,7 +32,11 @@ impl NewServer {
 
     /// The keys of its `encryption-provider-config`.
     pub(crate) fn encryption_config(&self) -> Result<EncryptionConfig, String> {
-        Ok(self.0.apiserver.load()?.encryption)
+        let config = self.0.apiserver.load()?.encryption;
+        if config.uses_kms() {
+            return Err("encryption-provider-config: a takeover cannot use the provider kms".to_owned());
+        }
+        Ok(config)
     }
 
     /// Restores a snapshot that the token in its data directory decrypts.

@@ -4,7 +4,7 @@
 //!
 //! 1. Types and data: [`error`], [`object`] (metadata accessors), [`egress`] (dialing nodes), `offload` (large
 //!    requests), `scheme`, `labels` (label selectors), `rbac` (PolicyRule), `client_config` (of webhooks),
-//!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs).
+//!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs), `plugin_client`.
 //! 2. Resources: [`resource`] (the resource table, strategies, CRDs, printer columns), [`request`] (user, request
 //!    context, target), [`quota`], [`rest`] (APIs served in process), `aggregation` (APIServices).
 //! 3. Storage: [`storage`] (keys, pagination, encryption at rest), [`selector`], [`cache`] (the watch cache),
@@ -44,6 +44,7 @@ pub mod object;
 mod offload;
 mod openapi_cache;
 pub mod ownership;
+mod plugin_client;
 pub mod quota;
 mod rbac;
 pub mod request;

@@ -17,7 +17,9 @@ use tokio::sync::watch;
 use crate::admission::{self, AdmissionConfig};
 use crate::aggregation::ApiServices;
 use crate::audit::Audit;
-use crate::auth::{AuthenticationConfig, Authenticator, Authorizer, ServiceKeys, Tokens};
+use crate::auth::{
+    AuthenticationConfig, Authenticator, AuthorizationConfig, Authorizer, ServiceKeys, Tokens,
+};
 use crate::cache::Caches;
 use crate::egress::{EgressSelectorMode, NodeDialer};
 use crate::engine::{Engine, Network, Ranges, ServiceAllocator};
@@ -75,6 +77,8 @@ pub struct Config {
     pub admission: AdmissionConfig,
     /// How requests are authenticated.
     pub authentication: AuthenticationConfig,
+    /// How requests are authorized.
+    pub authorization: AuthorizationConfig,
     /// Encryption at rest, beside [`Options::encryption`].
     pub encryption: EncryptionConfig,
     /// The longest time that a request may take, unless it is long-running; `None` for a minute.
@@ -152,7 +156,9 @@ impl ApiServer {
             Arc::new(WebhookClient::new(&registry, config.egress_selector_mode).map_err(text)?);
         webhook_client.set_front_proxy(options.proxy.clone());
         let caches = Caches::new(storage.clone(), webhook_client.clone(), options.stop.clone());
-        let authorizer = Arc::new(Authorizer::new(&registry, &caches).map_err(text)?);
+        let mut authorizer = Authorizer::new(&registry, &caches).map_err(text)?;
+        authorizer.config = config.authorization;
+        let authorizer = Arc::new(authorizer);
         let served = watch::Sender::new(registry.clone());
         let admission =
             admission::chain(&config.admission, &served, &authorizer, &webhook_client).map_err(text)?;
@@ -233,6 +239,13 @@ impl ApiServer {
     /// Replaces the keys that encrypt and decrypt Secrets.
     pub fn encrypt_with(&self, keys: Keys) {
         self.engine.storage.use_keys(keys);
+    }
+
+    /// Sends events to the audit webhook until shutdown, and then those that are left. Returns at once without one.
+    pub async fn run_audit_webhook(&self) {
+        if let Some(webhook) = self.audit.as_ref().and_then(|audit| audit.webhook.as_ref()) {
+            webhook.run(self.stop.clone()).await;
+        }
     }
 
     /// Replaces [`Config::encryption`].

@@ -7,6 +7,7 @@
 
 mod policy;
 mod redact;
+mod webhook;
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -21,8 +22,10 @@ use serde_json::{Value, json};
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::Meter;
 use skiff_schema::{Schemas, protobuf};
+use tokio::sync::oneshot;
 
 use self::policy::{Level, Policy, RequestAuditConfig, Stage};
+pub use self::webhook::{AuditWebhook, WebhookMode, WebhookOptions};
 use crate::auth::{AuthorizerAttributes, User};
 use crate::error::Error;
 use crate::object;
@@ -34,6 +37,7 @@ const PROTOBUF: &[u8] = b"k8s\0";
 pub struct Audit {
     policy: Policy,
     out: Mutex<Box<dyn Write + Send>>,
+    pub(crate) webhook: Option<AuditWebhook>,
 }
 
 impl Audit {
@@ -42,7 +46,13 @@ impl Audit {
     /// # Errors
     /// The policy is invalid.
     pub fn new(policy: &[u8], out: Box<dyn Write + Send>) -> Result<Audit, String> {
-        Ok(Audit { policy: Policy::read(policy)?, out: Mutex::new(out) })
+        Ok(Audit { policy: Policy::read(policy)?, out: Mutex::new(out), webhook: None })
+    }
+
+    /// Sends the events to a webhook too. The server's `run_audit_webhook` must be polled.
+    #[must_use]
+    pub fn with_webhook(self, webhook: AuditWebhook) -> Audit {
+        Audit { webhook: Some(webhook), ..self }
     }
 
     /// Starts the event of a request. `real` is the authenticated user, who differs from `authz.user` under
@@ -54,8 +64,9 @@ impl Audit {
         authz: &AuthorizerAttributes<'_>,
         version: &str,
     ) -> Option<AuditEvent> {
-        self.audit_event(parts, real, authz, version)
-            .inspect(|audit_event| audit_event.write(Stage::RequestReceived))
+        let mut audit_event = self.audit_event(parts, real, authz, version)?;
+        audit_event.write(Stage::RequestReceived);
+        Some(audit_event)
     }
 
     /// Starts the event of a request that failed authentication; `authz` has a user without name and groups. As
@@ -127,8 +138,31 @@ impl Audit {
             event["objectRef"] = named.map(|(field, value)| (field.to_owned(), Value::from(value))).collect();
         }
         event["requestReceivedTimestamp"] = now().into();
-        Some(AuditEvent { audit: self.clone(), wanted, event, authenticated: true, allowed: false })
+        Some(AuditEvent {
+            audit: self.clone(),
+            wanted,
+            event,
+            authenticated: true,
+            allowed: false,
+            receipt: None,
+        })
     }
+}
+
+/// In a blocking mode, waits until the webhook has a request's first event.
+///
+/// # Errors
+/// 500 if it is lost in the strict mode.
+pub(crate) async fn confirm(event: &mut Option<AuditEvent>) -> Result<(), Error> {
+    let Some(event) = event else { return Ok(()) };
+    let mode = event.audit.webhook.as_ref().map_or(WebhookMode::Batch, |webhook| webhook.options.mode);
+    if let Some(receipt) = event.receipt.take().filter(|_| mode != WebhookMode::Batch)
+        && receipt.await.is_err()
+        && mode == WebhookMode::BlockingStrict
+    {
+        return Err(Error::internal("failed to store audit event"));
+    }
+    Ok(())
 }
 
 fn now() -> String {
@@ -143,6 +177,8 @@ pub(crate) struct AuditEvent {
     authenticated: bool,
     /// The request was authorized, so a later 403 has another cause.
     allowed: bool,
+    /// Completes when the webhook has the latest stage.
+    receipt: Option<oneshot::Receiver<()>>,
 }
 
 impl AuditEvent {
@@ -216,7 +252,7 @@ impl AuditEvent {
         }
     }
 
-    fn write(&self, stage: Stage) {
+    fn write(&mut self, stage: Stage) {
         if self.wanted.omit_stages.contains(&stage) {
             return;
         }
@@ -227,6 +263,7 @@ impl AuditEvent {
         if let Err(error) = self.audit.out.lock().write_all(line.as_bytes()) {
             tracing::error!(%error, "failed to write the audit log");
         }
+        self.receipt = self.audit.webhook.as_ref().map(|webhook| webhook.enqueue(event));
     }
 }
 

@@ -1,10 +1,15 @@
-//! The authorizer chain: `system:masters`, then Node, then RBAC.
+//! The authorizer chain: `system:masters`, then the configured authorizers until one allows or denies.
 //! Upstream: pkg/kubeapiserver/authorizer, plugin/pkg/auth/authorizer/rbac.
 
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use parking_lot::Mutex;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::authorization_config::{AuthorizationConfig, Mode};
+use super::authorization_webhook::Verdict;
 use super::node_authorizer::Nodes;
 use super::rbac_index::{Binding, Grant, Index, RoleKind, RoleRef};
 use super::{PolicyRule, User};
@@ -13,6 +18,8 @@ use crate::error::{Error, Result};
 use crate::resource::Registry;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
+/// The version of a resource in a check that holds for all of its versions.
+const ANY_VERSION: &str = "*";
 
 /// The attributes of a request that are authorized. Upstream: `authorizer.Attributes`.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +40,7 @@ pub struct AuthorizerAttributes<'a> {
     pub name: &'a str,
     /// The path of a non-resource URL.
     pub path: &'a str,
-    /// The field selector of a list or watch, such as `spec.nodeName=a`. Only the Node authorizer uses it.
+    /// The field selector of a list or watch, such as `spec.nodeName=a`. RBAC ignores it.
     pub selector: &'a str,
 }
 
@@ -85,25 +92,41 @@ impl<'a> AuthorizerAttributes<'a> {
 
 /// The decision of the authorizer chain.
 pub(crate) enum Decision {
-    /// By `system:masters` or the Node authorizer.
-    Allowed,
+    /// By another authorizer than RBAC, with its reason if it has one.
+    Allowed(String),
     /// By RBAC.
     Granted(Grant),
-    /// With the authorizers' reasons, if they have any.
-    Refused(String),
+    Refused(Refusal),
+}
+
+/// Why no authorizer has allowed a request.
+#[derive(Default)]
+pub(crate) struct Refusal {
+    reasons: Vec<String>,
+    /// An authorizer has denied it, and not just had no opinion.
+    pub(crate) denied: bool,
+    /// Of the webhooks that failed.
+    pub(crate) errors: Vec<String>,
 }
 
 impl Decision {
     pub(crate) fn is_allowed(&self) -> bool {
-        !matches!(self, Decision::Refused(_))
+        self.refusal().is_none()
+    }
+
+    pub(crate) fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Decision::Refused(refusal) => Some(refusal),
+            _ => None,
+        }
     }
 
     /// The `status.reason` of an access review.
     pub(crate) fn reason(self) -> String {
         match self {
-            Decision::Allowed => String::new(),
+            Decision::Allowed(reason) => reason,
             Decision::Granted(grant) => format!("RBAC: allowed by {grant}"),
-            Decision::Refused(reason) => reason,
+            Decision::Refused(refusal) => refusal.reasons.join("\n"),
         }
     }
 }
@@ -121,8 +144,9 @@ fn unresolved(grants: &[Grant]) -> String {
     if errors.len() > 1 { format!("[{}]", errors.join(", ")) } else { errors.concat() }
 }
 
-/// The Node and RBAC authorizers, fed by the watch caches.
+/// The authorizer chain. Node and RBAC are fed by the watch caches.
 pub struct Authorizer {
+    pub(crate) config: AuthorizationConfig,
     cluster_roles: Arc<Cache>,
     roles: Arc<Cache>,
     cluster_bindings: Arc<Cache>,
@@ -141,6 +165,7 @@ impl Authorizer {
             caches.of(registry.get(GROUP, "v1", plural).ok_or_else(Error::unknown_resource)?)
         };
         Ok(Authorizer {
+            config: AuthorizationConfig::default(),
             cluster_roles: cache("clusterroles")?,
             roles: cache("roles")?,
             cluster_bindings: cache("clusterrolebindings")?,
@@ -155,53 +180,109 @@ impl Authorizer {
     /// # Errors
     /// The RBAC caches have not synced; until then only `system:masters` is allowed.
     pub async fn allows(&self, authz: &AuthorizerAttributes<'_>) -> Result<bool> {
-        Ok(self.decide(authz).await?.is_allowed())
+        Ok(self.decide(authz, ANY_VERSION).await?.is_allowed())
     }
 
-    /// The same, with the reason.
-    pub(crate) async fn decide(&self, authz: &AuthorizerAttributes<'_>) -> Result<Decision> {
+    /// The same for a version of the resource, with the reason.
+    pub(crate) async fn decide(&self, authz: &AuthorizerAttributes<'_>, version: &str) -> Result<Decision> {
         if !authz.user.is_master() {
             self.refresh().await?;
             if authz.user.node().is_some() {
                 self.nodes.refresh(authz).await?;
             }
         }
-        Ok(self.cached_decision(authz))
+        Ok(self.evaluate(authz, version).await)
     }
 
-    /// Whether a request is allowed, as of the last [`Authorizer::refresh`].
+    /// Whether a request is allowed, as of the last [`Authorizer::refresh`]. CEL cannot yield, so the thread leaves the
+    /// runtime while a webhook is called. A runtime with one thread has only the cached verdicts.
     pub(crate) fn allows_cached(&self, authz: &AuthorizerAttributes<'_>) -> bool {
-        self.cached_decision(authz).is_allowed()
+        let mut evaluation = pin!(self.evaluate(authz, ANY_VERSION));
+        if let Some(decision) = evaluation.as_mut().now_or_never() {
+            return decision.is_allowed();
+        }
+        let runtime = Handle::current();
+        runtime.runtime_flavor() == RuntimeFlavor::MultiThread
+            && tokio::task::block_in_place(|| runtime.block_on(evaluation)).is_allowed()
     }
 
-    fn cached_decision(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
+    /// Waits only for webhooks.
+    async fn evaluate(&self, authz: &AuthorizerAttributes<'_>, version: &str) -> Decision {
         if authz.user.is_master() {
-            return Decision::Allowed;
+            return Decision::Allowed(String::new());
         }
-        let mut reasons = Vec::new();
-        match authz.user.node().map(|node| self.nodes.authorize(node, authz)) {
-            Some(Ok(())) => return Decision::Allowed,
-            Some(Err(reason)) if !reason.is_empty() => reasons.push(reason),
-            _ => {}
+        let (modes, mut refusal) = (self.config.modes(), Refusal::default());
+        for mode in modes.iter() {
+            let reason = match mode {
+                Mode::Node => match authz.user.node().map(|node| self.nodes.authorize(node, authz)) {
+                    Some(Ok(())) => return Decision::Allowed(String::new()),
+                    Some(Err(reason)) => reason,
+                    None => continue,
+                },
+                Mode::Rbac => match self.rbac(authz) {
+                    Decision::Refused(own) => own.reasons.concat(),
+                    granted => return granted,
+                },
+                // Upstream turns anonymous requests off with this mode.
+                Mode::AlwaysAllow if authz.user.is_in("system:unauthenticated") => continue,
+                Mode::AlwaysAllow => return Decision::Allowed(String::new()),
+                Mode::AlwaysDeny => "Everything is forbidden.".to_owned(),
+                Mode::Webhook(webhook) => match webhook.authorize(authz, version).boxed().await {
+                    Ok(Verdict::Allow(reason)) => return Decision::Allowed(reason),
+                    Ok(Verdict::NoOpinion(reason)) => reason,
+                    Ok(Verdict::Deny(reason)) => {
+                        refusal = Refusal { denied: true, ..Refusal::default() };
+                        reason
+                    }
+                    Err(error) => {
+                        refusal
+                            .errors
+                            .push(format!("authorization webhook {:?}: {error}", webhook.settings.name));
+                        refusal.denied = webhook.settings.denies_on_failure;
+                        String::new()
+                    }
+                },
+            };
+            if !reason.is_empty() {
+                refusal.reasons.push(reason);
+            }
+            if refusal.denied {
+                break;
+            }
         }
+        Decision::Refused(refusal)
+    }
+
+    fn rbac(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
         let mut grants = self.index.lock().grants(authz.user, authz.namespace);
         if let Some(found) = grants.iter().position(|grant| grant.rules().any(|rule| rule.allows(authz))) {
             return Decision::Granted(grants.swap_remove(found));
         }
         let errors = unresolved(&grants);
-        if !errors.is_empty() {
-            reasons.push(format!("RBAC: {errors}"));
-        }
-        Decision::Refused(reasons.join("\n"))
+        let reasons = Vec::from_iter((!errors.is_empty()).then(|| format!("RBAC: {errors}")));
+        Decision::Refused(Refusal { reasons, ..Refusal::default() })
+    }
+
+    /// Whether the chain has a webhook, whose rules cannot be listed.
+    pub(crate) fn has_webhook(&self) -> bool {
+        self.config.modes().iter().any(Mode::is_webhook)
     }
 
     /// Authorizes a request.
     ///
     /// # Errors
-    /// 403, with the attributes and the reason.
+    /// 403, with the attributes and the reason; 500 if a webhook has failed, and no authorizer allows it.
     pub async fn check(&self, authz: &AuthorizerAttributes<'_>) -> Result<()> {
-        match self.decide(authz).await? {
-            Decision::Refused(reason) => Err(authz.forbidden(&reason)),
+        self.check_version(authz, ANY_VERSION).await
+    }
+
+    /// The same for a version of the resource.
+    pub(crate) async fn check_version(&self, authz: &AuthorizerAttributes<'_>, version: &str) -> Result<()> {
+        match self.decide(authz, version).await? {
+            Decision::Refused(refusal) if !refusal.errors.is_empty() => {
+                Err(Error::internal(refusal.errors.join("; ")))
+            }
+            refused @ Decision::Refused(_) => Err(authz.forbidden(&refused.reason())),
             _ => Ok(()),
         }
     }

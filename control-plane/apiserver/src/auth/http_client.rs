@@ -1,4 +1,4 @@
-//! HTTP requests to OIDC issuers and token webhooks, bounded in time and size.
+//! HTTP requests to OIDC issuers and webhooks, bounded in time and size.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A failed fetch. No variant includes the body, which may contain a token.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum FetchError {
+pub(crate) enum FetchError {
     #[error("{0}")]
     Connection(String),
     #[error("no response within {} s", TIMEOUT.as_secs())]
@@ -38,6 +38,16 @@ pub(super) enum ClientError {
     Tls(String),
     #[error("{0}")]
     Http(#[from] reqwest::Error),
+}
+
+impl FetchError {
+    /// Whether a retry may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            FetchError::Status(code) => code.is_server_error() || *code == StatusCode::TOO_MANY_REQUESTS,
+            other => matches!(other, FetchError::Connection(_)),
+        }
+    }
 }
 
 impl From<reqwest::Error> for FetchError {

@@ -1,7 +1,8 @@
 //! Authentication and authorization.
 //!
 //! * [`Authenticator`]: client certificates and bearer tokens, configured by [`AuthenticationConfig`].
-//! * [`Authorizer`]: the Node authorizer and RBAC. A request that cannot be decided is denied.
+//! * [`Authorizer`]: the Node authorizer, RBAC and webhooks, as an [`AuthorizationConfig`] chains them. A request
+//!   that cannot be decided is denied.
 //! * [`Tokens`]: issues and verifies ServiceAccount tokens.
 //! * [`bootstrap`]: the bootstrap tokens with which new nodes join.
 //! * [`kubeconfig`]: reads the kubeconfig of a token webhook, or of any other client.
@@ -9,6 +10,8 @@
 //! Upstream: `pkg/kubeapiserver`.
 
 mod authenticate;
+mod authorization_config;
+mod authorization_webhook;
 mod authorize;
 pub mod bootstrap;
 mod config;
@@ -26,11 +29,15 @@ mod token;
 mod token_file;
 mod token_webhook;
 mod tokens;
+mod webhook_cache;
+pub(crate) mod webhook_client;
 
 pub(crate) use authenticate::Review;
 pub use authenticate::{Authenticator, X509Identity};
+pub use authorization_config::AuthorizationConfig;
 pub use authorize::{Authorizer, AuthorizerAttributes};
 pub use config::{AuthenticationConfig, AuthenticationConfigError};
+pub(crate) use http_client::FetchError;
 pub(crate) use impersonation::{impersonated, service_account_node};
 pub use keys::ServiceKeys;
 pub(crate) use node_authorizer::references;

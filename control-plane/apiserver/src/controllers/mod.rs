@@ -54,6 +54,7 @@ impl ApiServer {
                 supervise("flowcontrol", || self.run_flowcontrol_controller()),
                 supervise("kubernetes-service", || self.run_endpoint_reconciler()),
                 supervise("authentication", || self.authenticator.run()),
+                supervise("authorization", || self.authorizer.config.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );
         }

@@ -190,7 +190,8 @@ impl ApiServer {
         let audit = self.audit.as_ref().zip(real);
         state.audit_event = audit.and_then(|(audit, real)| audit.begin(parts, real, authz, version));
         let seat = self.flow_control.enter(authz, parameters.get("timeout"), &mut state.flow).await?;
-        self.authorizer.check(authz).await?;
+        crate::audit::confirm(&mut state.audit_event).await?;
+        self.authorizer.check_version(authz, version).await?;
         state.audit_event.iter_mut().for_each(AuditEvent::allow);
         Ok(seat)
     }

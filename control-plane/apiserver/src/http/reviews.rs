@@ -31,6 +31,7 @@ struct Attributes {
     verb: String,
     path: String,
     group: String,
+    version: String,
     resource: String,
     subresource: String,
     namespace: String,
@@ -246,9 +247,17 @@ impl ApiServer {
             path: if is_path && attributes.path.is_empty() { "*" } else { &attributes.path },
             selector: &selector,
         };
-        let decision = self.authorizer.decide(&authz).await?;
+        let version = if attributes.version.is_empty() { "*" } else { &attributes.version };
+        let decision = self.authorizer.decide(&authz, version).await?;
         let mut status = json!({ "allowed": decision.is_allowed() });
-        let errors: Vec<String> = field_error.into_iter().chain(attributes.label_selector_error()).collect();
+        let mut errors: Vec<String> =
+            field_error.into_iter().chain(attributes.label_selector_error()).collect();
+        if let Some(refusal) = decision.refusal() {
+            errors.extend_from_slice(&refusal.errors);
+            if refusal.denied {
+                status["denied"] = true.into();
+            }
+        }
         for (field, text) in [("reason", decision.reason()), ("evaluationError", errors.join("; "))] {
             if !text.is_empty() {
                 status[field] = text.into();
@@ -279,11 +288,13 @@ impl ApiServer {
             }
         }
         let is_node = user.node().is_some();
-        if is_node {
-            error = "node authorizer does not support user rule resolution".to_owned();
+        let incomplete = is_node || self.authorizer.has_webhook();
+        if incomplete {
+            let authorizer = if is_node { "node" } else { "webhook" };
+            error = format!("{authorizer} authorizer does not support user rule resolution");
         }
         let mut status =
-            json!({ "resourceRules": resources, "nonResourceRules": paths, "incomplete": is_node });
+            json!({ "resourceRules": resources, "nonResourceRules": paths, "incomplete": incomplete });
         if !error.is_empty() {
             status["evaluationError"] = error.into();
         }

@@ -9,14 +9,14 @@ use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use skiff_store_api::StoreExt;
 use skiff_store_api::pb::etcdserverpb as pb;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use pb::request_op::Request;
 
-use super::encryption::{Cipher, EncryptionConfig, Providers, Transformer};
+use super::encryption::{Cipher, EncryptionConfig, KMS_PREFIX, Providers, Transformer};
 use super::{Outcome, Storage, full, key_prefix, prefix_end};
 use crate::error::{Error, Result};
 
@@ -86,6 +86,12 @@ impl Encryption {
         self.config.providers(key).and_then(Providers::writer).or(own)
     }
 
+    /// Has the KMS plugin that encrypts at `key`, if any, confirm its key.
+    async fn prepare_write(&self, key: &[u8]) -> Result<()> {
+        let Some(kms) = self.writer(key).and_then(Transformer::kms) else { return Ok(()) };
+        kms.prepare_write().boxed().await
+    }
+
     /// Whether a value is encrypted the way a new write would be.
     fn is_current(&self, kv: &KeyValue) -> bool {
         self.writer(&kv.key).map_or(!kv.value.starts_with(MARK), |writer| writer.matches(&kv.value))
@@ -118,6 +124,10 @@ impl Encryption {
     }
 }
 
+pub(super) fn needs_kms(kv: &KeyValue) -> bool {
+    kv.value.starts_with(KMS_PREFIX.as_bytes())
+}
+
 impl Storage {
     /// Replaces the cluster's keys.
     pub(crate) fn use_keys(&self, keys: Keys) {
@@ -141,8 +151,40 @@ impl Storage {
     }
 
     /// Encrypts a value for storage, if its resource has a provider.
-    pub(super) fn encrypt_value(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
-        self.encryption().encrypt_value(key, value)
+    pub(super) async fn encrypt_value(&self, key: &[u8], value: Vec<u8>) -> Result<Vec<u8>> {
+        let encryption = self.encryption();
+        encryption.prepare_write(key).await?;
+        encryption.encrypt_value(key, value)
+    }
+
+    /// As [`Storage::decrypt_value`], and calls a KMS plugin if necessary.
+    ///
+    /// # Errors
+    /// The plugin has failed. The object is not unreadable for that, or lists would omit it during an outage.
+    pub(crate) async fn decrypt(&self, kv: &mut KeyValue) -> Result<()> {
+        if !needs_kms(kv) {
+            self.decrypt_value(kv);
+            return Ok(());
+        }
+        let config = self.encryption().config;
+        config.prepare_read(&kv.value).boxed().await?;
+        if let Some(value) = config.decrypt(&kv.key, &kv.value) {
+            kv.value = value.into();
+        }
+        Ok(())
+    }
+
+    /// The same for the result of reading one key.
+    pub(super) async fn decrypted(&self, mut found: Option<KeyValue>) -> Result<Option<KeyValue>> {
+        if let Some(kv) = &mut found {
+            self.decrypt(kv).await?;
+        }
+        Ok(found)
+    }
+
+    /// The configuration, if it has a KMS plugin.
+    pub(crate) fn kms_config(&self) -> Option<Arc<EncryptionConfig>> {
+        Some(self.encryption().config).filter(|config| config.uses_kms())
     }
 
     /// Decrypts a key-value in place. If no key fits it is left unchanged, and decoding it reports the error.
@@ -166,6 +208,7 @@ impl Storage {
         if encryption.config.providers(&key).is_none() {
             return Ok(false);
         }
+        encryption.prepare_write(&key).await?;
         let found = self.store.range(pb::RangeRequest { key, ..Default::default() }).await?;
         Ok(found.kvs.first().is_some_and(|kv| !encryption.is_current(kv)))
     }
@@ -212,10 +255,11 @@ impl Storage {
     /// Returns whether the value was stale, in which case the next pass checks it again.
     async fn reencrypt_value(&self, mut kv: KeyValue) -> Result<bool> {
         let keys = self.encryption();
+        keys.prepare_write(&kv.key).await?;
         if keys.is_current(&kv) {
             return Ok(false);
         }
-        self.decrypt_value(&mut kv);
+        self.decrypt(&mut kv).await?;
         if kv.value.starts_with(MARK) {
             let key = String::from_utf8_lossy(&kv.key).into_owned();
             return Err(Error::internal(format!(

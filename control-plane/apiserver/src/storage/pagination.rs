@@ -117,7 +117,9 @@ impl Storage {
             0 => self.store.range(request).await.map_err(failed)?,
             _ => self.bounded_range(request, failed).await?,
         };
-        reply.kvs.iter_mut().for_each(|kv| self.decrypt_value(kv));
+        for kv in &mut reply.kvs {
+            self.decrypt(kv).await?;
+        }
         let header = reply.header.map_or(0, |header| header.revision);
         let revision = if position.revision > 0 { position.revision } else { header };
         let last = reply.kvs.last().filter(|_| reply.more);

@@ -1,4 +1,4 @@
-//! Errors in the authentication flags.
+//! Errors in the authentication and authorization flags, and in the kubeconfig of a webhook.
 
 use std::path::PathBuf;
 

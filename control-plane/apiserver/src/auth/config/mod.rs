@@ -126,7 +126,7 @@ impl AuthenticationConfig {
 }
 
 #[derive(Clone, Copy)]
-struct Flags<'a>(&'a [(String, String)]);
+pub(super) struct Flags<'a>(pub(super) &'a [(String, String)]);
 
 impl<'a> Flags<'a> {
     fn all(self, flag: &'static str) -> impl Iterator<Item = &'a str> {
@@ -134,16 +134,16 @@ impl<'a> Flags<'a> {
     }
 
     /// The last value, unless it is empty.
-    fn text(self, flag: &'static str) -> Option<&'a str> {
+    pub(super) fn text(self, flag: &'static str) -> Option<&'a str> {
         self.all(flag).last().filter(|value| !value.is_empty())
     }
 
-    fn path(self, flag: &'static str) -> Option<&'a Path> {
+    pub(super) fn path(self, flag: &'static str) -> Option<&'a Path> {
         self.text(flag).map(Path::new)
     }
 
     /// A flag that may be repeated, and may hold several values with commas between them.
-    fn list(self, flag: &'static str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn list(self, flag: &'static str) -> impl Iterator<Item = &'a str> {
         self.all(flag).flat_map(|value| value.split(',')).map(str::trim).filter(|value| !value.is_empty())
     }
 
@@ -156,7 +156,7 @@ impl<'a> Flags<'a> {
         self.all(flag).last().map(parse).transpose()
     }
 
-    fn duration(self, flag: &'static str) -> Result<Option<Duration>> {
+    pub(super) fn duration(self, flag: &'static str) -> Result<Option<Duration>> {
         let parse = |value: &str| {
             let duration = skiff_cel::parse_span(value).and_then(|span| span.to_std().ok());
             duration.ok_or_else(|| invalid(flag, value, "expected a duration such as 90s or 1h30m"))
@@ -165,7 +165,7 @@ impl<'a> Flags<'a> {
     }
 }
 
-fn invalid(flag: &str, value: &str, reason: &str) -> AuthenticationConfigError {
+pub(super) fn invalid(flag: &str, value: &str, reason: &str) -> AuthenticationConfigError {
     let (flag, value, reason) = (flag.to_owned(), value.to_owned(), reason.to_owned());
     AuthenticationConfigError::InvalidFlag { flag, value, reason }
 }

@@ -2,24 +2,21 @@
 //!
 //! Upstream: `k8s.io/apiserver/plugin/pkg/authenticator/token/webhook`.
 
-mod cache;
-mod kubeconfig;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{Client, Url};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use self::cache::Cache;
 use super::http_client::{self, FetchError};
 use super::token::{Authenticated, TokenError, intersection};
-use super::{AuthenticationConfigError, User};
+use super::webhook_cache::{self as cache, Cache};
+use super::{AuthenticationConfigError, User, webhook_client};
 
 const MAX_IN_FLIGHT: usize = 64;
 /// Delays before the second and third attempts.
@@ -67,7 +64,7 @@ impl std::fmt::Debug for TokenWebhook {
 
 impl TokenWebhook {
     pub(super) fn load(path: &Path, version: &str, ttl: Duration) -> Result<Self, AuthenticationConfigError> {
-        let (url, client) = kubeconfig::load(path)?;
+        let (url, client) = webhook_client::load(path, "a token webhook")?;
         Ok(TokenWebhook {
             url,
             client,
@@ -127,11 +124,7 @@ impl TokenWebhook {
                 Ok(review) => return Ok(review.status.unwrap_or_default()),
                 Err(error) => error,
             };
-            let is_transient = match &error {
-                FetchError::Status(code) => code.is_server_error() || *code == StatusCode::TOO_MANY_REQUESTS,
-                other => matches!(other, FetchError::Connection(_)),
-            };
-            match backoff.next().filter(|_| is_transient) {
+            match backoff.next().filter(|_| error.is_transient()) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None => return Err(error),
             }

@@ -69,7 +69,8 @@ impl ApiServer {
         };
         let audit = self.audit.as_ref().zip(real);
         state.audit_event = audit.and_then(|(audit, real)| audit.begin(&parts, real, &authz, "v1"));
-        self.authorizer.check(&authz).await?;
+        crate::audit::confirm(&mut state.audit_event).await?;
+        self.authorizer.check_version(&authz, "v1").await?;
         // A WebSocket handshake is a GET, which must not let a user with only `get` run commands.
         // Through the node proxy it would reach the kubelet with this server's rights.
         let upgrades_to_kubelet =

@@ -2,7 +2,8 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/apis/apiserver/validation/validation_encryption.go`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +11,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use skiff_schema::decode::{DecodeError, Document, Syntax};
 
+use super::kms::Kms;
 use super::provider::{Cipher, Transformer};
 use super::{GroupResource, Providers};
 
@@ -64,7 +66,17 @@ struct ProviderConfiguration {
     aesgcm: Option<KeyList>,
     secretbox: Option<KeyList>,
     identity: Option<IgnoredAny>,
-    kms: Option<IgnoredAny>,
+    kms: Option<KmsConfiguration>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+struct KmsConfiguration {
+    api_version: String,
+    name: String,
+    endpoint: String,
+    timeout: Option<String>,
+    cachesize: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]
@@ -89,6 +101,14 @@ pub(super) fn parse(text: &[u8]) -> Result<HashMap<GroupResource, Providers>> {
     }
     if file.resources.is_empty() {
         return invalid("resources", "at least one resource is required");
+    }
+    let mut names = HashSet::new();
+    for kms in
+        file.resources.iter().flat_map(|entry| &entry.providers).filter_map(|provider| provider.kms.as_ref())
+    {
+        if !names.insert(&kms.name) {
+            return invalid("resources", format!("two kms providers are named {:?}", kms.name));
+        }
     }
     let mut rules: HashMap<GroupResource, Providers> = HashMap::new();
     for (position, entry) in file.resources.iter().enumerate() {
@@ -144,18 +164,41 @@ fn providers(list: &[ProviderConfiguration], field: &str) -> Result<Vec<Option<T
     let mut all = Vec::new();
     for (position, provider) in list.iter().enumerate() {
         let field = format!("{field}[{position}]");
-        if provider.kms.is_some() {
-            return invalid(&field, "the provider kms is not supported; use aesgcm, aescbc or secretbox");
-        }
-        match (&provider.aescbc, &provider.aesgcm, &provider.secretbox, &provider.identity) {
-            (Some(keys), None, None, None) => all.extend(transformers(Cipher::AesCbc, keys, &field)?),
-            (None, Some(keys), None, None) => all.extend(transformers(Cipher::AesGcm, keys, &field)?),
-            (None, None, Some(keys), None) => all.extend(transformers(Cipher::Secretbox, keys, &field)?),
-            (None, None, None, Some(_)) => all.push(None),
-            _ => return invalid(&field, "must have exactly one of aesgcm, aescbc, secretbox and identity"),
+        match (&provider.aescbc, &provider.aesgcm, &provider.secretbox, &provider.kms, &provider.identity) {
+            (Some(keys), None, None, None, None) => all.extend(transformers(Cipher::AesCbc, keys, &field)?),
+            (None, Some(keys), None, None, None) => all.extend(transformers(Cipher::AesGcm, keys, &field)?),
+            (None, None, Some(keys), None, None) => {
+                all.extend(transformers(Cipher::Secretbox, keys, &field)?)
+            }
+            (None, None, None, Some(config), None) => all.push(Some(kms(config, &field)?)),
+            (None, None, None, None, Some(_)) => all.push(None),
+            _ => {
+                return invalid(
+                    &field,
+                    "must have exactly one of aesgcm, aescbc, secretbox, kms and identity",
+                );
+            }
         }
     }
     Ok(all)
+}
+
+fn kms(config: &KmsConfiguration, field: &str) -> Result<Transformer> {
+    let timeout = skiff_cel::parse_span(config.timeout.as_deref().unwrap_or("3s"));
+    let timeout = timeout.and_then(|span| span.to_std().ok()).filter(|timeout| !timeout.is_zero());
+    let socket = config.endpoint.strip_prefix("unix://").filter(|path| path.starts_with('/'));
+    let (name, why) = match (socket, timeout) {
+        _ if config.api_version != "v2" => ("apiVersion", "must be v2; KMS v1 is not supported"),
+        _ if config.name.is_empty() || config.name.contains(':') => ("name", "must be set, without a colon"),
+        _ if config.cachesize.is_some() => ("cachesize", "is not a setting of v2"),
+        (None, _) => ("endpoint", "expected unix:///PATH"),
+        (_, None) => ("timeout", "expected a positive duration such as 3s"),
+        (Some(path), Some(timeout)) => {
+            let socket = if path.starts_with("/@") { &path[1..] } else { path };
+            return Ok(Transformer::Kms(Arc::new(Kms::new(&config.name, socket, timeout))));
+        }
+    };
+    invalid(&format!("{field}.kms.{name}"), why)
 }
 
 fn transformers(cipher: Cipher, list: &KeyList, field: &str) -> Result<Vec<Option<Transformer>>> {

@@ -3,12 +3,14 @@
 //! Upstream: `k8s.io/apiserver/pkg/server/options/encryptionconfig`.
 
 mod file;
+mod kms;
 mod provider;
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 pub use file::EncryptionConfigError;
+pub(super) use kms::KMS_PREFIX;
 pub(super) use provider::{Cipher, Transformer};
 
 use super::ROOT;
@@ -79,9 +81,41 @@ impl EncryptionConfig {
     /// From its text, in YAML or JSON.
     ///
     /// # Errors
-    /// It is invalid, or uses the provider `kms`.
+    /// It is invalid.
     pub fn parse(text: &[u8]) -> Result<EncryptionConfig, EncryptionConfigError> {
         file::parse(text).map(|rules| EncryptionConfig { rules })
+    }
+
+    fn plugins(&self) -> Vec<Arc<kms::Kms>> {
+        self.rules.values().flat_map(Providers::readers).filter_map(Transformer::kms).collect()
+    }
+
+    /// Whether it has a `kms` provider.
+    #[must_use]
+    pub fn uses_kms(&self) -> bool {
+        !self.plugins().is_empty()
+    }
+
+    /// Checks the KMS plugins, which [`EncryptionConfig::encrypt`] can then use for two minutes.
+    ///
+    /// # Errors
+    /// One is unreachable or unhealthy.
+    pub async fn check_kms(&self) -> crate::error::Result<()> {
+        for plugin in self.plugins() {
+            plugin.check().await?;
+        }
+        Ok(())
+    }
+
+    /// Gets from a KMS plugin what [`EncryptionConfig::decrypt`] needs for a stored value.
+    ///
+    /// # Errors
+    /// The plugin has failed.
+    pub async fn prepare_read(&self, stored: &[u8]) -> crate::error::Result<()> {
+        for plugin in self.plugins() {
+            plugin.prepare_read(stored).await?;
+        }
+        Ok(())
     }
 
     /// The plaintext of the value stored at `key`; `None` if no provider of its resource decrypts it.

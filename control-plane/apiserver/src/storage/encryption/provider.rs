@@ -3,6 +3,8 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/storage/value/encrypt`.
 
+use std::sync::Arc;
+
 use aes::cipher::{BlockCipher, BlockDecryptMut, BlockEncryptMut, KeyInit, KeyIvInit, StreamCipher};
 use aes::{Aes128, Aes192, Aes256};
 use aes_gcm::aead::AeadInPlace;
@@ -13,6 +15,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use salsa20::XSalsa20;
 use subtle::ConstantTimeEq;
 
+use super::kms::Kms;
 use crate::error::{Error, Result};
 
 /// The size of an AES block, of a GCM tag and of a Poly1305 tag.
@@ -51,28 +54,65 @@ impl Cipher {
     }
 }
 
-/// One key of a provider.
+/// One key of a provider, or a KMS plugin.
 #[derive(Clone)]
-pub(in crate::storage) struct Transformer {
-    cipher: Cipher,
-    prefix: String,
-    secret: Vec<u8>,
+pub(in crate::storage) enum Transformer {
+    Key(StaticKey),
+    Kms(Arc<Kms>),
 }
 
 impl Transformer {
     /// `None` if the secret's length is invalid for the cipher.
     pub(in crate::storage) fn new(cipher: Cipher, name: &str, secret: Vec<u8>) -> Option<Transformer> {
         let prefix = format!("k8s:enc:{}:v1:{name}:", cipher.name());
-        cipher.key_lengths().contains(&secret.len()).then_some(Transformer { cipher, prefix, secret })
+        cipher.key_lengths().contains(&secret.len()).then_some(Transformer::Key(StaticKey {
+            cipher,
+            prefix,
+            secret,
+        }))
+    }
+
+    pub(in crate::storage) fn kms(&self) -> Option<Arc<Kms>> {
+        match self {
+            Transformer::Key(_) => None,
+            Transformer::Kms(kms) => Some(kms.clone()),
+        }
     }
 
     /// Whether a stored value names this key.
     pub(in crate::storage) fn matches(&self, stored: &[u8]) -> bool {
-        stored.starts_with(self.prefix.as_bytes())
+        match self {
+            Transformer::Key(own) => stored.starts_with(own.prefix.as_bytes()),
+            Transformer::Kms(kms) => kms.is_current(stored),
+        }
     }
 
     /// The stored form of an object at `key`.
-    pub(in crate::storage) fn encrypt(&self, key: &[u8], mut data: Vec<u8>) -> Result<Vec<u8>> {
+    pub(in crate::storage) fn encrypt(&self, key: &[u8], data: Vec<u8>) -> Result<Vec<u8>> {
+        match self {
+            Transformer::Key(own) => own.encrypt(key, data),
+            Transformer::Kms(kms) => kms.encrypt(key, data),
+        }
+    }
+
+    /// The plaintext; `None` if the value uses another key or is corrupt.
+    pub(in crate::storage) fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+        match self {
+            Transformer::Key(own) => own.decrypt(key, stored),
+            Transformer::Kms(kms) => kms.decrypt(key, stored),
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(in crate::storage) struct StaticKey {
+    cipher: Cipher,
+    prefix: String,
+    secret: Vec<u8>,
+}
+
+impl StaticKey {
+    fn encrypt(&self, key: &[u8], mut data: Vec<u8>) -> Result<Vec<u8>> {
         let mut nonce = vec![0; self.cipher.nonce_length()];
         SystemRandom::new()
             .fill(&mut nonce)
@@ -89,8 +129,7 @@ impl Transformer {
         Ok([self.prefix.as_bytes(), &nonce, &data].concat())
     }
 
-    /// The plaintext; `None` if the value uses another key or is corrupt.
-    pub(in crate::storage) fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+    fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
         let rest = stored.strip_prefix(self.prefix.as_bytes())?;
         let (nonce, data) = rest.split_at_checked(self.cipher.nonce_length())?;
         let (secret, mut data) = (&self.secret[..], data.to_vec());
@@ -135,7 +174,7 @@ fn ring_gcm(secret: &[u8]) -> Option<LessSafeKey> {
     UnboundKey::new(algorithm, secret).ok().map(LessSafeKey::new)
 }
 
-fn gcm_encrypt(secret: &[u8], nonce: &[u8], key: &[u8], data: &mut Vec<u8>) -> Option<()> {
+pub(super) fn gcm_encrypt(secret: &[u8], nonce: &[u8], key: &[u8], data: &mut Vec<u8>) -> Option<()> {
     if let Some(gcm) = ring_gcm(secret) {
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
         return gcm.seal_in_place_append_tag(nonce, Aad::from(key), data).ok();
@@ -146,7 +185,7 @@ fn gcm_encrypt(secret: &[u8], nonce: &[u8], key: &[u8], data: &mut Vec<u8>) -> O
     Some(())
 }
 
-fn gcm_decrypt(secret: &[u8], nonce: &[u8], key: &[u8], data: &mut Vec<u8>) -> Option<()> {
+pub(super) fn gcm_decrypt(secret: &[u8], nonce: &[u8], key: &[u8], data: &mut Vec<u8>) -> Option<()> {
     let length = data.len().checked_sub(BLOCK)?;
     if let Some(gcm) = ring_gcm(secret) {
         gcm.open_in_place(Nonce::try_assume_unique_for_key(nonce).ok()?, Aad::from(key), data).ok()?;

@@ -75,7 +75,8 @@ fn what_cannot_be_used_is_named_without_its_secret() {
     for (resources, expected) in [
         (json!([]), "at least one resource"),
         (secrets(json!([])), "at least one provider"),
-        (secrets(json!([{ "kms": { "name": "a" } }])), "providers[0]: the provider kms is not supported"),
+        (secrets(json!([{ "kms": { "name": "a" } }])), "providers[0].kms.apiVersion: must be v2"),
+        (secrets(json!([{ "kms": { "apiVersion": "v2", "name": "a", "endpoint": "a" } }])), "kms.endpoint"),
         (secrets(json!([{ "identity": {}, "aesgcm": {} }])), "exactly one"),
         (secrets(json!([{ "aesgcm": {} }])), "at least one key"),
         (secrets(json!([provider("secretbox", 16)])), "got 16"),

@@ -1,4 +1,4 @@
-//! The kubeconfig file of a token webhook. Upstream: apiserver/pkg/util/webhook.
+//! The kubeconfig file of a token, authorization or audit webhook. Upstream: apiserver/pkg/util/webhook.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use reqwest::{Client, Proxy, Url};
 use crate::auth::{AuthenticationConfigError as ConfigError, http_client, kubeconfig};
 
 /// The webhook's URL, and a client with the credentials for it.
-pub(super) fn load(path: &Path) -> Result<(Url, Client), ConfigError> {
-    let config = kubeconfig::load(&[path], None, "a token webhook")?;
+pub(crate) fn load(path: &Path, purpose: &str) -> Result<(Url, Client), ConfigError> {
+    let config = kubeconfig::load(&[path], None, purpose)?;
     let url = config.server;
     if !http_client::is_loopback(url.as_str()) && (url.scheme() == "http" || config.insecure_skip_tls_verify)
     {
-        tracing::warn!(file = %path.display(), "tokens are sent to a webhook whose identity is not verified");
+        tracing::warn!(file = %path.display(), "the identity of {purpose} is not verified");
     }
     let mut builder = http_client::builder(url.as_str(), config.tls);
     if let Some(proxy) = config.proxy_url {
