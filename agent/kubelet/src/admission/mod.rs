@@ -3,6 +3,7 @@
 //! Upstream: `pkg/kubelet/lifecycle`.
 
 pub(crate) mod limits;
+pub(crate) mod preemption;
 pub(crate) mod resize;
 pub(crate) mod sysctl;
 
@@ -168,8 +169,8 @@ impl<'a> Candidate<'a> {
                 Rejection::SupplementalGroupsPolicy,
             ),
             (
-                rules.any(|rule| rule.action != "Restart"),
-                Rejection::Feature("RestartAllContainersOnContainerExits"),
+                rules.any(|rule| !matches!(&*rule.action, "Restart" | "RestartAllContainers")),
+                Rejection::Feature("ContainerRestartRules"),
             ),
             (
                 spec.resource_claims.iter().flatten().next().is_some(),
@@ -193,7 +194,7 @@ pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
     if !is_critical(pod) {
         candidate.check_pressure()?;
     }
-    // Nothing could make room for a static pod, nor run it elsewhere.
+    // A static pod cannot run elsewhere, so it runs even if preemption makes no room.
     if !is_static(pod) {
         let (used, capacity) = (
             others.len() as i64,

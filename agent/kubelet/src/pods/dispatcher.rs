@@ -13,7 +13,7 @@ use skiff_kube::{Api, Object};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Kill, KillCause, PodHandle, is_static, isolation, mirror, orphans, static_pods};
+use super::{Kill, KillCause, PodHandle, is_static, isolation, mirror, orphans, preemption, static_pods};
 use crate::admission::{self, Candidate, Rejection, limits, resize};
 use crate::context::Context;
 use crate::job::blocking;
@@ -169,9 +169,9 @@ impl Dispatcher<'_> {
             && !is_static(pod)
             && let Ok(node) = Api::<Node>::all(&self.context.client).get(&self.context.config.node_name).await
         {
-            return admit(Some(&node));
+            return preemption::make_room(self.context, pod, admit(Some(&node)));
         }
-        verdict
+        preemption::make_room(self.context, pod, verdict)
     }
 
     fn others(&self, uid: &str) -> Vec<Arc<Pod>> {
@@ -220,6 +220,7 @@ impl Dispatcher<'_> {
         context.pods.handles.lock().insert(handle.uid.clone(), handle.clone());
         context.pods.outdated.add(handle.key.clone());
         self.workers.spawn(async move {
+            preemption::wait_for_victims(&context, &handle).await;
             let panicked = || {
                 report_panic(&context, &handle.pod());
                 let mut state = handle.state();

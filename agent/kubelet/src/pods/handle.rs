@@ -82,6 +82,15 @@ pub(crate) enum KillCause {
     StorageLimit,
     /// The host shuts down.
     NodeShutdown,
+    /// A critical pod needs its resources.
+    Preempted,
+}
+
+impl KillCause {
+    /// Whether the pod gets the condition `DisruptionTarget`.
+    pub(crate) fn is_disruption(self) -> bool {
+        matches!(self, KillCause::NodePressure | KillCause::NodeShutdown | KillCause::Preempted)
+    }
 }
 
 impl PodState {

@@ -5,6 +5,7 @@ mod handle;
 mod isolation;
 mod mirror;
 mod orphans;
+mod preemption;
 mod static_pods;
 mod status_manager;
 

@@ -6,6 +6,7 @@ use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::now;
 use skiff_kube::pod::spec;
 
+use super::view::ALL_RESTARTING;
 use crate::admission::ResizePending;
 use crate::spec::{Member, Role};
 
@@ -23,6 +24,7 @@ pub(crate) fn owns_condition(kind: &str) -> bool {
             | "PodScheduled"
             | "PodResizePending"
             | "PodResizeInProgress"
+            | ALL_RESTARTING
     )
 }
 
@@ -34,7 +36,9 @@ pub(super) struct Facts<'a> {
     pub(super) resize_pending: Option<&'a ResizePending>,
     /// There while a resize is in progress, with its error.
     pub(super) resizing: Option<Option<&'a str>>,
-    /// The message of an eviction under node pressure, or of a node shutdown.
+    /// There if a rule can restart all containers: whether they are being stopped for that.
+    pub(super) restarting_all: Option<bool>,
+    /// The message of an eviction under node pressure, of a preemption, or of a node shutdown.
     pub(super) evicted: Option<&'a str>,
 }
 
@@ -94,6 +98,12 @@ pub(super) fn of(
         ("Ready", Some(ready)),
         ("ContainersReady", Some(containers_ready)),
         ("PodScheduled", Some(HOLDS)),
+        (
+            ALL_RESTARTING,
+            facts
+                .restarting_all
+                .map(|now| (now, if now { "RestartAllContainersStarted" } else { "" }, String::new())),
+        ),
     ];
     let conditions = all.into_iter().filter_map(|(kind, verdict)| {
         let (holds, reason, message) = verdict?;

@@ -25,7 +25,7 @@ pub(super) fn restarts_on_failure(pod: &Pod, member: &Member<'_>) -> bool {
 /// Whether a run that has exited is followed by another in the same sandbox.
 pub(super) fn will_restart(pod: &Pod, member: &Member<'_>, run: &Instance) -> bool {
     let code = run.status.exit_code;
-    if run.stop.as_ref().is_some_and(|stop| stop.restart) {
+    if run.superseded || run.stop.as_ref().is_some_and(|stop| stop.restart) {
         return true;
     }
     if member.role == Role::Init && code == 0 {
@@ -75,7 +75,7 @@ pub(super) fn to_start<'a, 'p>(pod: &Pod, members: &'a [Member<'p>], view: &View
     let reached = members
         .iter()
         .rposition(|member| member.role != Role::Ephemeral && view.current(member.name()).is_some());
-    let (mut due, mut initialized) = (Vec::new(), true);
+    let (mut due, mut initialized) = (Vec::new(), !view.is_restarting_all());
     for (at, member) in members.iter().enumerate() {
         let passed = reached.is_some_and(|reached| reached > at);
         let (latest, current) = (view.latest(member.name()), view.current(member.name()));

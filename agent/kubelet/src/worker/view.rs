@@ -16,6 +16,9 @@ use crate::spec::{Member, Role, is_host_network};
 /// The end of a container that the runtime has lost.
 pub(super) const LOST: (i32, &str, &str) =
     (137, "ContainerStatusUnknown", "The container could not be located when the pod was terminated");
+/// The reason in the status of a superseded run, and the pod's condition while some still run.
+pub(super) const SUPERSEDED: &str = "RestartingAllContainers";
+pub(super) const ALL_RESTARTING: &str = "AllContainersRestarting";
 const NANOS: i64 = 1_000_000_000;
 
 #[derive(Debug, Default)]
@@ -59,6 +62,8 @@ pub(super) struct Instance {
     pub(super) starting: bool,
     /// It is to be stopped, although its pod goes on.
     pub(super) stop: Option<Stop>,
+    /// It is from before a restart of all containers.
+    pub(super) superseded: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -134,6 +139,7 @@ impl Instance {
                 (id(&ended.container_id), nanos(&ended.started_at), nanos(&ended.finished_at));
             (status.exit_code, status.reason) = (ended.exit_code, ended.reason.clone().unwrap_or_default());
             status.set_state(ContainerState::ContainerExited);
+            instance.superseded = ended.reason.as_deref() == Some(SUPERSEDED);
             instance.message = Some(ended.message.clone().unwrap_or_default());
         }
         Some(instance)
@@ -170,6 +176,9 @@ impl View {
                 .as_ref()
                 .and_then(|state| Instance::remembered(container, state, attempt));
             instances.extend(current.into_iter().chain(last));
+        }
+        if skiff_kube::conditions::is_true(&status.conditions, ALL_RESTARTING) {
+            instances.iter_mut().for_each(|run: &mut Instance| run.superseded = true);
         }
         let ips = status.pod_ips.iter().flatten().map(|address| address.ip.clone()).collect();
         View { instances, ips, ..View::default() }
@@ -257,10 +266,15 @@ impl View {
         self.runs(name).next()
     }
 
-    /// The newest run of a container, if it is in the newest sandbox.
+    /// The newest run of a container, if it is in the newest sandbox and not superseded.
     pub(super) fn current(&self, name: &str) -> Option<&Instance> {
         let sandbox = &self.sandboxes.first()?.id;
-        self.latest(name).filter(|instance| instance.sandbox.as_ref() == Some(sandbox))
+        self.latest(name)
+            .filter(|instance| instance.sandbox.as_ref() == Some(sandbox) && !instance.superseded)
+    }
+
+    pub(super) fn is_restarting_all(&self) -> bool {
+        self.instances.iter().any(|run| run.superseded && run.is_running())
     }
 
     pub(super) fn is_running(&self) -> bool {
