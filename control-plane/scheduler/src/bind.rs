@@ -98,7 +98,8 @@ impl PodWriter {
     ) {
         self.recorder.warning(&pod.reference(cached), "FailedScheduling", message);
         let fail = |status: &mut PodStatus| {
-            conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
+            let condition = conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
+            condition.observed_generation = generation(cached);
             status.nominated_node_name = nominated_node;
         };
         let context = self.context();
@@ -125,6 +126,18 @@ impl PodWriter {
             tracing::debug!(pod = %cached.key(), %error, "failed to update pod status");
         }
     }
+}
+
+fn generation(pod: &Cached<Pod>) -> Option<i64> {
+    #[derive(Deserialize)]
+    struct Fields {
+        metadata: Generation,
+    }
+    #[derive(Deserialize)]
+    struct Generation {
+        generation: Option<i64>,
+    }
+    pod.project::<Fields>().ok()?.metadata.generation
 }
 
 /// A pod with all that a patch of its status needs.

@@ -62,7 +62,9 @@ impl CertificateAuthority {
         let issuer = Issuer::from_ca_cert_der(&self.der, &self.key).map_err(failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
         let certificate = self.rename(certificate.der(), info.subject.as_raw())?;
-        Ok(format!("{}{}", keys::pem("CERTIFICATE", &certificate), self.chain))
+        // Peers have a lone CA already. Intermediate and cross-signed certificates lead them to theirs.
+        let is_lone = keys::certificates(self.chain.as_bytes()).len() == 1;
+        Ok(keys::pem("CERTIFICATE", &certificate) + if is_lone { "" } else { self.chain.as_str() })
     }
 
     /// Re-signs the certificate with this raw subject: a user may be in several groups, and rcgen supports

@@ -308,6 +308,7 @@ fn a_request_is_certified_as_it_is() {
     };
     let pem = certify(&["client auth", "digital signature"], REQUEST).unwrap();
     let made = CertificateInfo::all(pem.as_bytes()).unwrap().remove(0);
+    assert_eq!(pem.matches("BEGIN CERTIFICATE").count(), 1);
     assert_eq!(made.common_name.as_deref(), Some("jane"));
     assert_eq!(made.organizations, ["app1", "app2"], "all groups, in their order");
     assert_eq!((made.names.len(), made.usages), (2, vec!["ClientAuth"]));

@@ -28,6 +28,8 @@ pub(super) struct Backend {
     /// Shared by all backends that have the same.
     pub(super) ports: Arc<[EndpointPort]>,
     pub(super) preference: Option<Preference>,
+    /// The zone that it serves under Topology Aware Routing.
+    pub(super) hinted_zone: Option<String>,
 }
 
 /// Which clients should prefer a backend, by its Service's `trafficDistribution`.
@@ -185,6 +187,7 @@ fn backend(
             ..ObjectReference::default()
         },
         ports,
+        hinted_zone: None,
         preference: match service.spec.as_ref().and_then(|spec| spec.traffic_distribution.as_deref()) {
             Some("PreferClose" | "PreferSameZone") => Some(Preference::SameZone),
             Some("PreferSameNode") => Some(Preference::SameNode),

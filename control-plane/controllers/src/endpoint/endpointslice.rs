@@ -144,6 +144,9 @@ struct DesiredSlice<'a> {
 
 /// Upstream: `k8s.io/endpointslice/trafficdist`.
 fn hints(backend: &Backend, zone: Option<&str>) -> Option<EndpointHints> {
+    if let Some(name) = backend.hinted_zone.clone() {
+        return Some(EndpointHints { for_zones: Some(vec![ForZone { name }]), for_nodes: None });
+    }
     let preference = backend.preference.filter(|_| backend.ready)?;
     let node = backend.node_name.clone().filter(|_| preference == Preference::SameNode);
     let hints = EndpointHints {

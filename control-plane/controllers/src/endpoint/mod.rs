@@ -9,6 +9,7 @@ mod endpointslice;
 mod endpointslicemirroring;
 mod limits;
 mod node_dns;
+mod topology;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -39,6 +40,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         endpoints: context.lister()?,
         nodes: context.lister()?,
         selectors: Mutex::default(),
+        topology_aware: Mutex::default(),
     });
     context.spawn(MirroringController {
         services: context.lister()?,
@@ -56,6 +58,8 @@ struct EndpointSliceController {
     nodes: Lister<Node>,
     /// The selector of each Service, so that a pod event decodes nothing.
     selectors: Mutex<HashMap<ObjectKey, Selector>>,
+    /// The Services with Topology Aware Routing, and whether their last event said that they have hints.
+    topology_aware: Mutex<HashMap<ObjectKey, Option<bool>>>,
 }
 
 /// A Service's pod selector; `None` if its endpoints are managed elsewhere.
@@ -103,7 +107,13 @@ fn non_empty<T>(list: Vec<T>) -> Option<Vec<T>> {
 impl EndpointSliceController {
     fn on_service_event(&self, event: &WatchEvent<Service>) -> Vec<ObjectKey> {
         let Some(key) = event.keys().pop() else { return Vec::new() };
-        match event.new.as_ref().and_then(|service| pod_selector(&service.decode().ok()?)) {
+        let service = event.new.as_ref().and_then(|service| service.decode().ok());
+        if service.as_ref().is_some_and(topology::is_enabled) {
+            self.topology_aware.lock().entry(key.clone()).or_default();
+        } else {
+            self.topology_aware.lock().remove(&key);
+        }
+        match service.as_ref().and_then(pod_selector) {
             Some(selector) => self.selectors.lock().insert(key.clone(), selector),
             None => self.selectors.lock().remove(&key),
         };
@@ -118,6 +128,30 @@ impl EndpointSliceController {
                 .any(|pod| key.namespace == pod.namespace() && selector.matches(|label| pod.label(label)))
         };
         self.selectors.lock().iter().filter(selects).map(|(key, _)| key.clone()).collect()
+    }
+
+    fn on_node_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
+        let services: Vec<ObjectKey> = self.topology_aware.lock().keys().cloned().collect();
+        let matters = !services.is_empty()
+            && event.old.as_ref().and_then(topology::capacity)
+                != event.new.as_ref().and_then(topology::capacity);
+        if matters { services } else { Vec::new() }
+    }
+
+    /// Records an event when a Service gains or loses its hints.
+    fn report_hints(
+        &self,
+        context: &ReconcileContext,
+        service: &Service,
+        hinted: Result<(), topology::Disabled>,
+    ) {
+        let before =
+            self.topology_aware.lock().get_mut(&service.key()).and_then(|last| last.replace(hinted.is_ok()));
+        match hinted {
+            _ if before == Some(hinted.is_ok()) => {}
+            Ok(()) => context.normal(service, "TopologyAwareHintsEnabled", "The endpoints have zone hints"),
+            Err(why) => context.warning(service, "TopologyAwareHintsDisabled", why.to_string()),
+        }
     }
 
     fn zone(&self, node: &str) -> Option<String> {
@@ -135,6 +169,7 @@ impl Controller for EndpointSliceController {
         vec![
             self.services.watch(|event| self.on_service_event(event)),
             self.pods.watch(|event| self.on_pod_event(event)),
+            self.nodes.watch(|event| self.on_node_event(event)),
             self.slices.watch(),
             self.watch_dns_nodes(),
             self.watch_dns_provider(),
@@ -165,7 +200,14 @@ impl Controller for EndpointSliceController {
             }
         };
         for (index, family) in families.iter().enumerate() {
-            let backends = backends::of(&service, &pods, family).inspect_err(report)?;
+            let mut backends = backends::of(&service, &pods, family).inspect_err(report)?;
+            if topology::is_enabled(&service) {
+                let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
+                let hinted = topology::assign(&mut backends, &nodes, |node| self.zone(node));
+                if index == 0 {
+                    self.report_hints(context, &service, hinted);
+                }
+            }
             let backends = self.with_dns_nodes(&service, family, backends);
             endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
                 self.zone(node)
