@@ -6,8 +6,7 @@ use crate::cli::value;
 
 const OWN_CA: &str =
     "only the cluster's own CAs and certificates are used; replace them with skiff certificate rotate-ca";
-const OWN_KEYS: &str = "service account tokens are issued and verified with the cluster's own keys";
-const AUTHORIZERS: &str = "requests are authorized by the Node authorizer and RBAC";
+const OWN_KEYS: &str = "tokens are signed with the cluster's key, or with service-account-signing-key-file";
 
 /// Feature gates that grant users or pods more privileges. Disabling any other only causes a warning.
 const PRIVILEGE_GATES: &[&str] = &[
@@ -72,32 +71,37 @@ pub(crate) static APISERVER: Component = Component {
         "api-audiences",
         "audit-log-path",
         "audit-policy-file",
+        "audit-webhook-config-file",
         "authentication-config",
+        "authorization-config",
+        "authorization-mode",
+        "authorization-webhook-config-file",
         "enable-admission-plugins",
         "encryption-provider-config",
         "oidc-required-claim",
+        "service-account-key-file",
         "service-account-max-token-expiration",
+        "service-account-signing-key-file",
+        "tls-sni-cert-key",
         "tls-cipher-suites",
         "tls-min-version",
     ],
     rules: &[
-        ("authorization-mode", Only("Node,RBAC", AUTHORIZERS)),
-        (
-            "authorization-config authorization-policy-file authorization-webhook-config-file",
-            Refused(AUTHORIZERS),
-        ),
+        ("authorization-policy-file", Refused("ABAC is not supported")),
         ("admission-control", Refused("use enable-admission-plugins and disable-admission-plugins")),
         (
             "allow-privileged",
             Only("true", "privileged containers can only be forbidden through Pod Security admission"),
         ),
-        ("audit-webhook-config-file", Refused("audit events can only be written to audit-log-path")),
+        (
+            "tls-cert-file tls-private-key-file",
+            Refused("nodes and pods trust the cluster's CA; use tls-sni-cert-key"),
+        ),
         ("audit-log-mode", Switches(|mode| mode == "blocking-strict")),
         ("bind-address", Only("0.0.0.0", "the API server listens on --bind-address")),
         (
             "client-ca-file kubelet-certificate-authority kubelet-client-certificate kubelet-client-key \
-             proxy-client-cert-file proxy-client-key-file requestheader-client-ca-file tls-cert-file \
-             tls-private-key-file tls-sni-cert-key",
+             proxy-client-cert-file proxy-client-key-file requestheader-client-ca-file",
             Refused(OWN_CA),
         ),
         ("requestheader-allowed-names", Only("system:auth-proxy", "the front proxy's common name is fixed")),
@@ -111,10 +115,7 @@ pub(crate) static APISERVER: Component = Component {
             ),
         ),
         ("etcd-prefix", Only("/registry", "the key prefix is fixed")),
-        (
-            "service-account-key-file service-account-signing-endpoint service-account-signing-key-file",
-            Refused(OWN_KEYS),
-        ),
+        ("service-account-signing-endpoint", Refused(OWN_KEYS)),
         ("strict-transport-security-directives", Refused("no Strict-Transport-Security header is sent")),
         ("runtime-config", Switches(has_false)),
         ("enable-logs-handler", Stricter("false")),

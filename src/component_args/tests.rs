@@ -46,13 +46,10 @@ fn plus_and_minus_keep_the_default_of_k3s() {
 #[test]
 fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
     for (component, text, expected) in [
-        (&APISERVER, "authorization-mode=RBAC,Node", "silent"),
-        (&APISERVER, "authorization-mode=Node,RBAC,Webhook", "refused"),
-        (&APISERVER, "--Authorization_Config=hunter2", "refused"),
+        (&APISERVER, "--Authorization_Policy_File=hunter2", "refused"),
         (&APISERVER, "client-ca-file hunter2", "refused"),
         (&APISERVER, "client-ca-file=", "silent"),
-        (&APISERVER, "audit-webhook-config-file=hunter2", "refused"),
-        (&APISERVER, "audit-webhook-mode=batch", "warned"),
+        (&APISERVER, "audit-webhok-config-file=hunter2", "refused"),
         (&APISERVER, "allow-privileged", "silent"),
         (&APISERVER, "allow-privileged=0", "refused"),
         (&APISERVER, "profiling=False", "silent"),

@@ -21,6 +21,7 @@ use skiff_control_plane::token::Encryption;
 use skiff_controllers::{Authority, Signer};
 use skiff_store::Store;
 
+use super::apiserver_args::ServiceKeyFiles;
 use super::audit::AuditLog;
 use super::config::Config;
 use skiff_net::serve::Stop;
@@ -43,7 +44,7 @@ pub(super) fn start(
     let server: SocketAddr = address.parse().map_err(|e| format!("invalid server address {address}: {e}"))?;
     let options = Options {
         store,
-        keys: keys(pki)?,
+        keys: keys(pki, &config.apiserver.service_keys)?,
         encryption: encryption_keys(encryption)?,
         audit: config.apiserver.audit.as_ref().map(AuditLog::open).transpose()?,
         authorities: server_ca(pki)?,
@@ -62,8 +63,8 @@ pub(super) fn start(
     ApiServer::with_config(options, settings).map(Some)
 }
 
-fn keys(pki: &Pki) -> Result<ServiceKeys, String> {
-    let keys = pki.service_keys()?;
+fn keys(pki: &Pki, files: &ServiceKeyFiles) -> Result<ServiceKeys, String> {
+    let keys = files.apply(pki.service_keys()?)?;
     Ok(ServiceKeys { signing: keys.signing, checking: keys.checking })
 }
 
@@ -107,11 +108,11 @@ fn proxy(pki: &Pki) -> Result<FrontProxy, String> {
 }
 
 /// Applies key and CA rotations to the API server.
-pub(super) struct KeyUpdater(pub(super) Arc<ApiServer>);
+pub(super) struct KeyUpdater(pub(super) Arc<ApiServer>, pub(super) ServiceKeyFiles);
 
 impl ApiServerKeys for KeyUpdater {
     fn reload_pki(&self, pki: &Pki) -> Result<(), String> {
-        self.0.renew(&keys(pki)?, server_ca(pki)?, proxy(pki)?)
+        self.0.renew(&keys(pki, &self.1)?, server_ca(pki)?, proxy(pki)?)
     }
 
     fn set_encryption(&self, encryption: &Encryption) -> Result<(), String> {

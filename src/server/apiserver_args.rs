@@ -8,17 +8,21 @@ use std::time::Duration;
 
 use skiff_apiserver::ApiServer;
 use skiff_apiserver::admission::AdmissionConfig;
-use skiff_apiserver::auth::AuthenticationConfig;
+use skiff_apiserver::auth::{AuthenticationConfig, AuthorizationConfig};
 use skiff_apiserver::storage::EncryptionConfig;
+use skiff_control_plane::pki::ServiceKeys;
 
 use super::audit::{AuditArgs, AuditLog};
 use crate::cli::{Settings, value};
 use crate::component_args::{APISERVER, Arg, ArgError, TlsArgs, values_with_default};
 use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
+use skiff_net::tls::SniCertificate;
 
 const FLAG: &str = "kube-apiserver-arg";
 const ISSUER: &str = "service-account-issuer";
+const MODE: &str = "authorization-mode";
+const KEY_FILE: &str = "service-account-key-file";
 const AUDIENCES: &str = "api-audiences";
 /// How often `encryption-provider-config-automatic-reload` reads the file.
 const RELOAD_PERIOD: Duration = Duration::from_secs(5);
@@ -36,10 +40,30 @@ pub(super) struct ApiServerArgs {
     unreachable_toleration_seconds: Option<i64>,
     /// Names and values.
     authentication: Vec<(String, String)>,
+    authorization: Vec<(String, String)>,
+    pub(super) service_keys: ServiceKeyFiles,
+    pub(super) sni: Vec<SniCertificate>,
+    /// The names and values of all that caused no warning.
+    accepted: Vec<(String, String)>,
     encryption_config: Option<PathBuf>,
     reloads_encryption_config: bool,
     request_timeout: Option<Duration>,
     prefers_external_ip: bool,
+}
+
+/// `service-account-signing-key-file` and `service-account-key-file`.
+#[derive(Clone, Default)]
+pub(super) struct ServiceKeyFiles {
+    signing: Option<PathBuf>,
+    checking: Vec<PathBuf>,
+    replaces_cluster_keys: bool,
+}
+
+impl ServiceKeyFiles {
+    pub(super) fn apply(&self, cluster: ServiceKeys) -> Result<ServiceKeys, String> {
+        let keys = cluster.with_files(self.signing.as_deref(), &self.checking, !self.replaces_cluster_keys);
+        keys.map_err(|why| format!("--{FLAG}: service account key {why}"))
+    }
 }
 
 impl ApiServerArgs {
@@ -52,7 +76,14 @@ impl ApiServerArgs {
         let given = APISERVER.args(settings);
         args.authentication = issuers_and_audiences(&given, settings.text("cluster-domain"));
         args.prefers_external_ip = settings.bool("flannel-external-ip");
+        if given.iter().any(|arg| arg.name == MODE) {
+            args.authorization.push((MODE.to_owned(), authorization_modes(&given)));
+        }
+        let has_webhook = given.iter().any(|arg| arg.name == "authorization-webhook-config-file");
+        args.service_keys.replaces_cluster_keys =
+            !values_with_default(&given, KEY_FILE, "").iter().any(String::is_empty);
         for arg in given {
+            let (flag, warned) = ((arg.name.clone(), arg.value.clone()), warnings.len());
             let path = || (!arg.value.is_empty()).then(|| PathBuf::from(&arg.value));
             match arg.name.as_str() {
                 "enable-admission-plugins" => args.enable_admission_plugins.push(arg.value),
@@ -68,6 +99,13 @@ impl ApiServerArgs {
                 "encryption-provider-config-automatic-reload" => {
                     args.reloads_encryption_config = arg.bool()?
                 }
+                "service-account-signing-key-file" => args.service_keys.signing = path(),
+                KEY_FILE => args.service_keys.checking.extend(path()),
+                "tls-sni-cert-key" if arg.value.is_empty() => {}
+                "tls-sni-cert-key" => {
+                    let certificate = SniCertificate::parse(&arg.value);
+                    args.sni.push(certificate.ok_or_else(|| arg.invalid("expected CERT,KEY[:NAME,...]"))?);
+                }
                 "request-timeout" => match value::duration(&arg.value) {
                     Ok(Duration::ZERO) => return Err(arg.invalid("must be greater than zero")),
                     timeout => args.request_timeout = Some(timeout.map_err(|why| arg.invalid(why))?),
@@ -79,7 +117,7 @@ impl ApiServerArgs {
                     }
                 }
                 // Read above, and with the network's flags.
-                ISSUER | AUDIENCES | "service-node-port-range" => {}
+                ISSUER | AUDIENCES | MODE | "service-node-port-range" => {}
                 // K3s's default, for a port behind its supervisor's.
                 "bind-address" if arg.value == "127.0.0.1" && settings.text("bind-address") != arg.value => {
                     warnings.push(format!(
@@ -88,8 +126,15 @@ impl ApiServerArgs {
                 }
                 "bind-address" if arg.value == settings.text("bind-address") => {}
                 name if AuthenticationConfig::knows(name) => args.authentication.push((arg.name, arg.value)),
+                name if name.starts_with("authorization-webhook-") && !has_webhook => {
+                    warnings.push(format!("--{FLAG} {name} has no effect without a webhook"));
+                }
+                name if AuthorizationConfig::knows(name) => args.authorization.push((arg.name, arg.value)),
                 _ if args.tls.take(&arg)? || audit.take(&arg)? => {}
                 _ => APISERVER.ignore(&arg, warnings)?,
+            }
+            if warnings.len() == warned {
+                args.accepted.push(flag);
             }
         }
         args.audit = audit.log(warnings);
@@ -113,6 +158,16 @@ impl ApiServerArgs {
         );
         config.authentication = AuthenticationConfig::from_flags(&self.authentication)
             .map_err(|error| format!("--{FLAG}: {error}"))?;
+        config.authorization = AuthorizationConfig::from_flags(&self.authorization)
+            .map_err(|error| format!("--{FLAG}: {error}"))?;
+        config.flags.clone_from(&self.accepted);
+        // These are used later, but must stop a start before it has created anything.
+        self.audit.as_ref().map(AuditLog::webhook).transpose()?;
+        self.service_keys.apply(ServiceKeys { signing: String::new(), checking: Vec::new() })?;
+        self.sni
+            .iter()
+            .try_for_each(SniCertificate::check)
+            .map_err(|why| format!("--{FLAG} tls-sni-cert-key: {why}"))?;
         if let Some(path) = &self.encryption_config {
             config.encryption =
                 parse_encryption_config(path, std::fs::read(path)).map_err(|e| e.to_string())?;
@@ -134,6 +189,14 @@ impl ApiServerArgs {
             }
         })
     }
+}
+
+/// With K3s's default. A mode that the flags repeat counts once.
+fn authorization_modes(args: &[Arg]) -> String {
+    let mut modes = value::list(&values_with_default(args, MODE, "Node,RBAC").join(","));
+    let mut seen = std::collections::HashSet::new();
+    modes.retain(|mode| seen.insert(mode.clone()));
+    modes.join(",")
 }
 
 /// Those two flags with K3s's defaults. Other issuers are audiences too, unless audiences are given: the tokens of
@@ -172,7 +235,14 @@ async fn reload_encryption_config(api: &ApiServer, path: &Path) {
         let now = Some(read.as_ref().ok().cloned());
         if now != seen {
             seen = now;
-            match parse_encryption_config(path, read) {
+            let mut parsed = parse_encryption_config(path, read).map_err(|error| error.to_string());
+            if let Ok(config) = &parsed
+                && let Err(error) = config.check_kms().await
+            {
+                // The same file is tried again, since the plugin may come up.
+                (parsed, seen) = (Err(error.to_string()), None);
+            }
+            match parsed {
                 Ok(config) => {
                     api.set_encryption_config(config);
                     check.pass();
@@ -213,6 +283,7 @@ mod tests {
             let values: Vec<_> = values.into_iter().map(|(_, value)| value).collect();
             assert_eq!(values.join(" ").replace("https://kubernetes.default.svc.d", "OWN"), expected);
         }
+        assert_eq!(read("ARG=authorization-mode+=Webhook").authorization[0].1, "Node,RBAC,Webhook");
         let internal =
             "--flannel-external-ip ARG=kubelet-preferred-address-types=Hostname,InternalIP,ExternalIP";
         assert!(read("--flannel-external-ip").prefers_external_ip && !read(internal).prefers_external_ip);

@@ -92,7 +92,8 @@ pub(super) async fn start(
         ports.spawn(serve(listener, port.clone(), port_stop.clone()));
     }
     ports.spawn(serve(listener, port, port_stop));
-    let keys = api.clone().map(|api| Arc::new(api::KeyUpdater(api)) as Arc<dyn ApiServerKeys>);
+    let key_files = config.apiserver.service_keys.clone();
+    let keys = api.clone().map(|api| Arc::new(api::KeyUpdater(api, key_files)) as Arc<dyn ApiServerKeys>);
     ports.spawn(maintenance::sync_secrets(supervisor.clone(), keys, identity.node.clone(), stop.clone()));
     ports.spawn(maintenance::renew_certificates(supervisor.clone(), stop.clone()));
     ports.spawn(maintenance::release_node_names(supervisor.clone(), stop.clone()));
@@ -198,7 +199,7 @@ fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<P
         name: "supervisor",
         router: Access::new(&[], true).guard(router),
         direct: None,
-        tls: ServerTls::new(&tls)?,
+        tls: ServerTls::with_sni(&tls, &config.apiserver.sni)?,
         identify: |client, extensions| {
             extensions.insert(skiff_control_plane::supervisor::ClientCertificate(client.certificate.clone()));
         },
@@ -221,7 +222,10 @@ async fn start_api(
     if let Some(reloader) = config.apiserver.reloader(api.clone(), stop.clone()) {
         ports.spawn(reloader);
     }
+    let audited = api.clone();
+    ports.spawn(async move { audited.run_audit_webhook().await });
     api.prepare().await;
+    ports.spawn(api.clone().publish_identity(identity.node.clone()));
     for component in &config.components {
         let manager = Manager::new(api.clone(), *component, &identity.node);
         let manager = manager.map_err(|error| error.to_string())?;

@@ -191,8 +191,8 @@ fn a_setting_that_cannot_be_kept_stops_the_start_before_anything_is_made() {
     let mut host = lab.host(1);
     let kms = format!("--kube-apiserver-arg=encryption-provider-config={}", encryption(&host, &["kms"]));
     for (flag, part) in [
-        (kms.as_str(), "the provider kms is not supported"),
-        ("--kube-apiserver-arg=authorization-mode=Webhook", "authorization-mode is refused"),
+        (kms.as_str(), "invalid EncryptionConfiguration"),
+        ("--kube-apiserver-arg=authorization-mode=Webhook", "requires authorization-webhook-config-file"),
         ("--kube-apiserver-arg=enable-admission-plugins=PodSecurityPolicy", "PodSecurityPolicy"),
         ("--kube-apiserver-arg=authentication-config=missing.yaml", "missing.yaml"),
         ("--kube-controller-manager-arg=cluster-signing-duration=1h", "cluster-signing-duration is refused"),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_kube::ObjectKey;
+use skiff_kube::zpages::ZPages;
 use skiff_store_api::Store;
 use tokio::sync::watch;
 
@@ -89,6 +90,8 @@ pub struct Config {
     pub egress_selector_mode: EgressSelectorMode,
     /// Whether `kubelet-preferred-address-types` has ExternalIP before InternalIP.
     pub prefers_external_ip: bool,
+    /// The names and values that `/flagz` shows.
+    pub flags: Vec<(String, String)>,
 }
 
 /// Serves the Kubernetes API.
@@ -114,6 +117,7 @@ pub struct ApiServer {
     pub(crate) request_timeout: Duration,
     pub(crate) prefers_external_ip: bool,
     pub(crate) version: Value,
+    pub(crate) zpages: ZPages,
     pub(crate) address: String,
     pub(crate) reached: Option<SocketAddr>,
     /// The ID of the datastore lease that makes this server an endpoint of the `kubernetes` Service.
@@ -175,6 +179,7 @@ impl ApiServer {
         let services =
             options.ranges.and_then(|ranges| ServiceAllocator::new(ranges, service_cidrs.clone(), &registry));
         let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
+        let version = version(&options.version);
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),
             authenticator: Authenticator::with_config(
@@ -195,7 +200,8 @@ impl ApiServer {
             flow_control: FlowControl::new(options.seats),
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
             prefers_external_ip: config.prefers_external_ip,
-            version: version(&options.version),
+            zpages: ZPages::new("kube-apiserver", crate::object::text(&version, "gitVersion"), config.flags),
+            version,
             address: options.address,
             reached: options.reached,
             master_lease: Mutex::default(),

@@ -51,7 +51,9 @@ pub fn build_runtime(workers: Workers) -> io::Result<Runtime> {
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
     };
-    builder.worker_threads(count).thread_name("skiff").enable_all().build()
+    let runtime = builder.worker_threads(count).thread_name("skiff").enable_all().build()?;
+    runtime.spawn(super::systemd::feed_watchdog());
+    Ok(runtime)
 }
 
 /// Drops the runtime on another thread and waits briefly: a task may block on the disk while it is dropped.

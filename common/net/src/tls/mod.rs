@@ -12,6 +12,7 @@ mod options;
 mod reload;
 mod self_signed;
 mod server;
+mod sni;
 mod verify;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub use client::PeerClientTls;
 pub use load::{Identity, identity as load_identity};
 pub use options::{KeyFiles, TlsOptions};
 pub use server::ServerTls;
+pub use sni::SniCertificate;
 
 /// The crypto provider, restricted to `suites` unless that is empty.
 fn provider(suites: &[rustls::CipherSuite]) -> Arc<CryptoProvider> {

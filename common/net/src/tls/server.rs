@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustls::ServerConfig;
 
 use super::options::TlsOptions;
+use super::sni::{Resolver, SniCertificate};
 use super::{load, reload::Reload};
 
 /// TLS of a listening port; its files are reloaded when they change.
@@ -20,13 +21,22 @@ impl ServerTls {
     /// # Errors
     /// The message names the file.
     pub fn new(options: &TlsOptions) -> Result<Option<Arc<ServerTls>>, String> {
+        ServerTls::with_sni(options, &[])
+    }
+
+    /// The same, with further certificates for the names that clients ask for.
+    ///
+    /// # Errors
+    /// As [`ServerTls::new`].
+    pub fn with_sni(options: &TlsOptions, sni: &[SniCertificate]) -> Result<Option<Arc<ServerTls>>, String> {
         let Some(server) = &options.server else { return Ok(None) };
         let mut files = vec![server.cert.clone(), server.key.clone()];
         files.extend(options.ca.clone());
         files.extend(options.crl.clone());
-        let owned = options.clone();
+        files.extend(sni.iter().flat_map(|named| [named.files.cert.clone(), named.files.key.clone()]));
+        let (owned, sni) = (options.clone(), sni.to_vec());
         Ok(Some(Arc::new(ServerTls {
-            config: Reload::new(files, move || build(&owned))?,
+            config: Reload::new(files, move || build(&owned, &sni))?,
             check_address: options.check_address,
         })))
     }
@@ -37,10 +47,10 @@ impl ServerTls {
     }
 }
 
-fn build(options: &TlsOptions) -> Result<Arc<ServerConfig>, String> {
+fn build(options: &TlsOptions, sni: &[SniCertificate]) -> Result<Arc<ServerConfig>, String> {
     let files = options.server.as_ref().ok_or("no certificate is configured")?;
     let provider = super::provider(&options.suites);
-    let resolver = load::resolver(files, &provider)?;
+    let resolver = Arc::new(Resolver::new(load::resolver(files, &provider)?, sni)?);
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&options.versions)
         .map_err(|e| e.to_string())?;

@@ -4,6 +4,7 @@
 //! Upstream: `pkg/controlplane`.
 
 mod endpoints;
+mod identity;
 mod master_lease;
 mod peer_monitor;
 mod rbac;

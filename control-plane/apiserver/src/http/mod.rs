@@ -21,6 +21,7 @@ mod discovery;
 mod drain;
 mod encode;
 mod eviction;
+mod gzip;
 mod handlers;
 mod health;
 mod in_process;
@@ -88,6 +89,8 @@ struct RequestState {
     flow: Option<Arc<Flow>>,
     /// They are sent with an error too.
     warnings: Vec<String>,
+    /// Whether a large response is compressed.
+    gzip: bool,
 }
 
 impl ApiServer {
@@ -146,6 +149,7 @@ impl ApiServer {
             audit_event: None,
             flow: None,
             warnings: Vec::new(),
+            gzip: false,
         };
         let began = Instant::now();
         let is_patch = parts.method == "PATCH";
@@ -169,6 +173,7 @@ impl ApiServer {
             }
             None => answer,
         };
+        let answer = if state.gzip { gzip::compress(answer) } else { answer };
         let mut answer = state.metric_labels.answered(began.elapsed(), tracked, answer);
         if let Some(unread) = unread {
             unread.drain(&mut answer).await;
@@ -288,6 +293,7 @@ impl ApiServer {
             .admit(&parts, real, &info.authorizer_attributes(&user), &info.version, &parameters, state)
             .await?;
         let Some(call) = call? else { return self.serve_non_resource(&parts, &info.path, &parameters).await };
+        state.gzip = matches!(call.verb, Verb::Get | Verb::List) && gzip::is_wanted(&parts);
         // No handler needs the extensions.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
