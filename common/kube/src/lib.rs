@@ -41,6 +41,7 @@ mod task;
 mod testing;
 mod typed;
 pub mod workqueue;
+pub mod zpages;
 
 use std::collections::BTreeMap;
 

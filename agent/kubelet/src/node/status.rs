@@ -14,8 +14,11 @@ use crate::context::Context;
 /// Of each image that is listed.
 const MAX_NAMES: usize = 5;
 /// Without these, the API server refuses to resize a pod's own resources or its init containers.
-const DECLARED_FEATURES: [&str; 2] =
-    ["InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers"];
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
 
 /// Sets what the kubelet knows, and keeps what others wrote. `images` is `None` where they are not known.
 pub(super) fn fill(

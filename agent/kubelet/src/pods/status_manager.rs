@@ -142,6 +142,10 @@ fn keep_completed_init_containers(stored: &Pod, merged: &mut PodStatus) {
     let exit_code = |status: &ContainerStatus| Some(status.state.as_ref()?.terminated.as_ref()?.exit_code);
     let spec = spec(stored);
     let old = stored.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+    let mut rules = skiff_kube::pod::containers(stored).flat_map(|c| c.restart_policy_rules.iter().flatten());
+    if rules.any(|rule| rule.action == "RestartAllContainers") {
+        return;
+    }
     // All three lists are in the order of the spec.
     let statuses = old.zip(merged.init_container_statuses.iter_mut().flatten());
     for (container, (old, new)) in spec.init_containers.iter().flatten().zip(statuses) {

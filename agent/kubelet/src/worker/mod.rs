@@ -10,6 +10,7 @@ mod network;
 mod plan;
 mod pod_cidr;
 mod resize;
+mod restart_all;
 mod sandbox;
 mod start;
 mod status;
@@ -240,6 +241,9 @@ impl Worker {
             || state.kill.is_some()
             || pod.metadata.deletion_timestamp.is_some()
             || is_terminal(pod);
+        if !is_ended && self.ending.is_none() && restart_all::apply(members, &mut self.view) {
+            self.post_start = None;
+        }
         if is_ended || self.ending.is_some() || plan::has_finished(pod, members, &self.view) {
             return self.end(&state, members).await;
         }

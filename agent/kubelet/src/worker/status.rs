@@ -8,8 +8,8 @@ use skiff_kube::meta::Time;
 use skiff_kube::pod::{is_terminal, qos, requests, spec};
 
 use super::conditions::{self, Facts};
-use super::view::{Instance, LOST, View};
-use super::{Waiting, Worker, plan};
+use super::view::{Instance, LOST, SUPERSEDED, View};
+use super::{Waiting, Worker, plan, restart_all};
 use crate::pods::{KillCause, PodState, Stage};
 use crate::spec::container::status_of_mounts;
 use crate::spec::{Member, Role, is_host_network};
@@ -113,12 +113,11 @@ impl Worker {
         let facts = Facts {
             has_sandbox: self.view.has_ready_sandbox(pod),
             initialized: report.initialized,
+            restarting_all: restart_all::has_rule(members).then(|| self.view.is_restarting_all()),
             resize_pending: state.resize_pending.as_ref().filter(|_| !stopped),
             resizing: (self.ending.is_none() && self.is_resizing(pod, members))
                 .then_some(self.resize.error.as_deref()),
-            evicted: kill
-                .filter(|kill| matches!(kill.cause, KillCause::NodePressure | KillCause::NodeShutdown))
-                .map(|kill| kill.message.as_str()),
+            evicted: kill.filter(|kill| kill.cause.is_disruption()).map(|kill| kill.message.as_str()),
         };
         status.conditions = Some(conditions::of(pod, members, &status, &facts, state.status.as_deref()));
         status
@@ -156,7 +155,7 @@ impl Report<'_> {
         let terminated = ContainerStateTerminated {
             container_id: self.id(run),
             exit_code: run.status.exit_code,
-            reason: text(&run.status.reason),
+            reason: text(if run.superseded { SUPERSEDED } else { &run.status.reason }),
             message: run.message.as_deref().and_then(text),
             started_at: time(run.status.started_at),
             finished_at: time(run.status.finished_at),
@@ -191,6 +190,7 @@ impl Report<'_> {
             (Some(run), Some(waiting)) if !self.stopped && plan::will_restart(self.pod, member, run) => {
                 (waiting_state((waiting.reason, &waiting.message)), latest)
             }
+            (Some(run), None) if !self.stopped && run.superseded => (waiting_state((SUPERSEDED, "")), latest),
             // The API server would not let it leave `terminated` unless its restart policy says so.
             (Some(run), None) if !self.stopped && run.stop.as_ref().is_some_and(|stop| stop.restart) => {
                 (waiting_state(("ContainerCreating", "")), latest)
@@ -216,7 +216,7 @@ impl Report<'_> {
             restart_count: latest.map_or(0, |run| run.attempt().try_into().unwrap_or(i32::MAX)),
             started: Some(running.is_some_and(|run| run.health.started)),
             ready: match member.role {
-                Role::Init => latest.is_some_and(Instance::has_succeeded),
+                Role::Init => latest.is_some_and(|run| run.has_succeeded() && !run.superseded),
                 Role::Ephemeral => false,
                 Role::Sidecar | Role::Regular => running
                     .is_some_and(|run| run.health.ready && (run.stop.is_none() || run.is_outdated(member))),

@@ -29,6 +29,7 @@ enum Check {
     /// The bootstrap objects exist.
     Bootstrap,
     Shutdown,
+    Kms,
 }
 
 /// Why a check fails.
@@ -45,10 +46,11 @@ pub(super) enum Failure {
 }
 
 /// The checks by upstream's names, and whether only `/readyz` has them. Upstream's others have no counterpart.
-const CHECKS: [(&str, Check, bool); 11] = [
+const CHECKS: [(&str, Check, bool); 12] = [
     ("ping", Check::Ping, false),
     ("etcd", Check::Datastore, false),
     ("etcd-readiness", Check::Datastore, true),
+    ("kms-providers", Check::Kms, false),
     ("informer-sync", Check::Informers, true),
     ("poststarthook/start-system-namespaces-controller", Check::Bootstrap, false),
     ("poststarthook/rbac/bootstrap-roles", Check::Bootstrap, false),
@@ -96,6 +98,9 @@ impl ApiServer {
         parameters: &Parameters,
     ) -> Response {
         let checks = port.all.iter().filter(|(_, _, only_readyz)| !only_readyz || probe == "readyz");
+        // A restart would not mend a plugin.
+        let has_kms = probe != "livez" && self.engine.storage.kms_config().is_some();
+        let checks = checks.filter(|(_, check, _)| has_kms || !matches!(check, Check::Kms));
         if !name.is_empty() {
             let name = name.join("/");
             let Some((_, check, _)) = checks.into_iter().find(|(known, ..)| *known == name) else {
@@ -143,6 +148,10 @@ impl ApiServer {
             Check::Informers => match tokio::time::timeout(TIMEOUT, self.wait_for_rbac_caches()).await {
                 Ok(Ok(())) => Ok(()),
                 _ => Err(Failure::NotFinished),
+            },
+            Check::Kms => match self.engine.storage.kms_config() {
+                Some(config) => config.check_kms().await.map_err(|error| Failure::Fault(error.to_string())),
+                None => Ok(()),
             },
             Check::Bootstrap if !self.is_prepared() => Err(Failure::NotFinished),
             Check::Shutdown if *self.stop.borrow() => Err(Failure::ShuttingDown),

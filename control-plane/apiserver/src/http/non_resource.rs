@@ -39,6 +39,15 @@ impl ApiServer {
                 let table = self.flow_control.dump(name).ok_or_else(Error::unknown_resource)?;
                 return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
             }
+            [page @ ("statusz" | "flagz")] => {
+                let accept = parts.headers.get("accept").and_then(|value| value.to_str().ok()).unwrap_or("");
+                let paths = ["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version"];
+                let (content_type, text) = match *page {
+                    "flagz" => self.zpages.flagz(accept),
+                    _ => self.zpages.statusz(accept, &paths),
+                };
+                return Ok(plain(StatusCode::OK, content_type, text));
+            }
             ["version"] => Some(self.version.clone()),
             ["openid", "v1", "jwks"] => Some(self.tokens.public()),
             [".well-known", "openid-configuration"] => Some(self.issuer()),

@@ -78,9 +78,8 @@ impl Storage {
     /// Datastore errors.
     pub async fn get(&self, prefix: &str, key: &str, stale: bool) -> Result<Option<KeyValue>> {
         let request = pb::RangeRequest { key: full(prefix, key), serializable: stale, ..Default::default() };
-        let mut found = self.store.range(request).await?.kvs.pop();
-        found.iter_mut().for_each(|kv| self.decrypt_value(kv));
-        Ok(found)
+        let found = self.store.range(request).await?.kvs.pop();
+        self.decrypted(found).await
     }
 
     /// The current revision, by a linearizable read.
@@ -102,7 +101,7 @@ impl Storage {
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
         // The datastore's watch history keeps this very buffer, and counts only its length.
-        let value = self.encrypt_value(&key, value)?.into_boxed_slice();
+        let value = self.encrypt_value(&key, value).await?.into_boxed_slice();
         let put = pb::PutRequest { key: key.clone(), value: value.into(), lease, ..Default::default() };
         self.change(key, at, Request::RequestPut(put)).await
     }
@@ -141,8 +140,7 @@ impl Storage {
         }
         match reply.responses.pop().and_then(|response| response.response) {
             Some(Response::ResponseRange(mut found)) => {
-                let mut found = found.kvs.pop();
-                found.iter_mut().for_each(|kv| self.decrypt_value(kv));
+                let found = self.decrypted(found.kvs.pop()).await?;
                 Ok(Outcome::Changed(found))
             }
             _ => Err(Error::internal("unexpected response to a datastore transaction")),
