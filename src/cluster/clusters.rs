@@ -13,6 +13,7 @@ use skiff_nested::names::KEEP_DATA;
 use super::host::{self, HostArgs};
 use super::{Failure, MetadataArgs};
 use crate::cli::value;
+use crate::util::output::confirm;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
@@ -115,13 +116,6 @@ pub(super) async fn update(args: UpdateArgs) -> Result<(), Failure> {
     });
     host.api::<Cluster>(&key.namespace).patch(&key.name, &Patch::Merge(patch)).await?;
     host.wait_until_ready(&key, args.timeout).await.map(drop)
-}
-
-fn confirm() -> bool {
-    eprint!("Continue? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).is_ok()
-        && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
 }
 
 #[derive(Debug, Args)]

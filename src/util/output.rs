@@ -15,6 +15,14 @@ pub(crate) fn print(text: &str) -> Result<(), Exit> {
     stream(|out| out.write_all(text.as_bytes()).map_err(write_failed))
 }
 
+/// Asks on standard error whether to go on.
+pub(crate) fn confirm() -> bool {
+    eprint!("Continue? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok()
+        && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
+}
+
 /// Runs `write` on buffered standard output, and flushes it.
 pub(super) fn stream(write: impl FnOnce(&mut dyn Write) -> Result<(), Exit>) -> Result<(), Exit> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout().lock());

@@ -1,0 +1,93 @@
+//! Adds to the chosen objects what they cannot return without.
+
+use std::collections::{BTreeSet, HashSet};
+
+use skiff_kube::ObjectKey;
+use skiff_kube::api::apps::v1::StatefulSet;
+use skiff_kube::core::Service;
+
+use crate::rules::{self, Policy};
+use crate::{Saved, volumes};
+
+/// More objects to read at the same point of the history. There may be none.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Query {
+    /// The plural name with the group, such as `deployments.apps`.
+    pub resource: &'static str,
+    /// `None` for a cluster-scoped resource.
+    pub namespace: Option<String>,
+    /// `None` for all.
+    pub name: Option<String>,
+}
+
+/// The objects of a restore.
+pub struct Selection(pub(crate) Vec<(Saved, Policy)>);
+
+impl Selection {
+    fn wanted(&self) -> impl Iterator<Item = &Saved> {
+        self.0.iter().filter(|(_, policy)| !matches!(policy, Policy::Skip(_))).map(|(saved, _)| saved)
+    }
+
+    /// What was not chosen is never changed back.
+    fn require(&mut self, mut objects: Vec<Saved>) {
+        let identity = |saved: &Saved| (saved.resource.qualified_name(), saved.key.clone());
+        let mut known: HashSet<_> = self.0.iter().map(|(saved, _)| identity(saved)).collect();
+        objects.retain(|saved| known.insert(identity(saved)));
+        self.0.extend(objects.into_iter().map(|saved| (saved, Policy::Create)));
+    }
+}
+
+/// Adds the claims that StatefulSets own, and the namespaces, CRDs and volumes of all. An object that was asked for
+/// `by_name` is never left out.
+///
+/// # Errors
+/// Those of `read`.
+pub async fn select<E>(
+    objects: Vec<Saved>,
+    by_name: bool,
+    read: impl AsyncFn(Vec<Query>) -> Result<Vec<Saved>, E>,
+) -> Result<Selection, E> {
+    let has_selector = |saved: &&Saved| {
+        saved
+            .typed::<Service>()
+            .and_then(|service| service.spec?.selector)
+            .is_some_and(|labels| !labels.is_empty())
+    };
+    let selecting: HashSet<ObjectKey> =
+        objects.iter().filter(has_selector).map(|saved| saved.key.clone()).collect();
+    let has_only_sets = objects.iter().all(Saved::is::<StatefulSet>);
+    let with_policy = |saved: Saved| {
+        let policy = if by_name { Policy::Restore } else { rules::policy(&saved, &selecting) };
+        (saved, policy)
+    };
+    let mut selection = Selection(objects.into_iter().map(with_policy).collect());
+
+    // A whole namespace has its claims already.
+    if has_only_sets {
+        let claims_of = |set: &Saved| Query {
+            resource: "persistentvolumeclaims",
+            namespace: Some(set.key.namespace.clone()),
+            name: None,
+        };
+        let queries: BTreeSet<Query> = selection.wanted().map(claims_of).collect();
+        let sets: HashSet<String> = selection.wanted().map(|set| set.metadata.uid.clone()).collect();
+        let mut claims = read(queries.into_iter().collect()).await?;
+        claims.retain(|claim| claim.metadata.owners().iter().any(|owner| sets.contains(&owner.uid)));
+        selection.require(claims);
+    }
+
+    let mut queries = BTreeSet::new();
+    for saved in selection.wanted() {
+        let crd = saved.resource.group.contains('.').then(|| saved.resource.qualified_name());
+        let needs = [
+            ("namespaces", saved.resource.namespaced.then(|| saved.key.namespace.clone())),
+            ("customresourcedefinitions.apiextensions.k8s.io", crd),
+            ("persistentvolumes", volumes::volume_of(saved)),
+        ];
+        let needs = needs.into_iter().filter(|(_, name)| name.is_some());
+        queries.extend(needs.map(|(resource, name)| Query { resource, namespace: None, name }));
+    }
+    selection.require(read(queries.into_iter().collect()).await?);
+    Ok(selection)
+}
