@@ -12,6 +12,7 @@ mod shared;
 mod takeover;
 mod tour;
 mod traefik;
+mod undo;
 
 /// The binary under test.
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");

@@ -1,0 +1,15 @@
+# A custom resource for ../undo.md.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: notebooks.example.com
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Notebook, plural: notebooks}
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema:
+        openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
