@@ -20,6 +20,7 @@ mod packaged;
 mod quotas;
 mod ranges;
 mod replicas;
+mod restore;
 mod revisions;
 mod scheduling;
 mod servicelb;
