@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use skiff_kube::zpages::ZPages;
 use skiff_kubelet::{Config, ConfigError, ConfigFiles, FileError, FileSetting, FlagEffect};
 use skiff_kubelet_server::Transport;
 
@@ -63,6 +64,7 @@ pub(crate) struct KubeletArgs {
     /// Those that its `Config` takes.
     flags: Vec<String>,
     tls: TlsArgs,
+    system_log_query: bool,
     streaming_idle_timeout: Option<Duration>,
     pub(crate) protect_kernel_defaults: Option<bool>,
 }
@@ -114,6 +116,7 @@ impl KubeletArgs {
         let arg = Arg::parse("kubelet-arg", text);
         match arg.name.as_str() {
             "config" | "config-dir" => {}
+            "enable-system-log-query" => self.system_log_query = arg.bool()?,
             "protect-kernel-defaults" => self.protect_kernel_defaults = Some(arg.bool()?),
             "streaming-connection-idle-timeout" => {
                 let timeout = arg.duration()?.min(MAX_IDLE_TIMEOUT);
@@ -142,6 +145,10 @@ impl KubeletArgs {
     /// The settings of the kubelet's port.
     pub(crate) fn transport(&self) -> Transport {
         let mut transport = Transport::default();
+        let flags = self.flags.iter().map(|flag| Arg::parse("kubelet-arg", flag));
+        let flags = flags.map(|arg| (arg.name, arg.value)).collect();
+        transport.zpages = Some(ZPages::new("kubelet", skiff_kubelet::VERSION, flags));
+        transport.system_log_query = self.system_log_query;
         transport.tls_versions = self.tls.versions();
         transport.tls12_cipher_suites.clone_from(&self.tls.suites);
         if let Some(timeout) = self.streaming_idle_timeout {

@@ -3,9 +3,11 @@
 //! Upstream: `pkg/kubelet/server`.
 
 mod auth;
+mod checkpoint;
 mod healthz;
 mod listener;
 mod local_path;
+mod log_query;
 mod logs;
 mod metrics;
 mod node_logs;
@@ -50,6 +52,11 @@ pub trait Host: Send + Sync {
 
     /// `/metrics/probes`, in Prometheus's text format.
     fn probe_metrics(&self) -> String;
+
+    /// Where `/checkpoint` has archives written; `None` if that is not served.
+    fn checkpoints_dir(&self) -> Option<PathBuf> {
+        None
+    }
 
     /// The source of stats; `None` until the kubelet has reached its runtime.
     fn stats(&self) -> Option<Arc<skiff_stats::Provider>>;

@@ -18,6 +18,7 @@ use rustix::net::sockopt;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ResolvesServerCert;
 use rustls::{CipherSuite, SupportedProtocolVersion};
+use skiff_kube::zpages::ZPages;
 use skiff_local_path::Volumes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
@@ -44,7 +45,7 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// The pause after a failed accept, such as for lack of file descriptors.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(250);
 
-/// The TLS settings and timeouts of the port.
+/// The TLS settings, timeouts and optional routes of the port.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Transport {
@@ -54,6 +55,10 @@ pub struct Transport {
     pub tls12_cipher_suites: Vec<CipherSuite>,
     /// How long a stream may be silent: upstream's `streamingConnectionIdleTimeout`.
     pub streaming_idle_timeout: Duration,
+    /// Whether `/logs/?query=` is served: upstream's `enableSystemLogQuery`.
+    pub system_log_query: bool,
+    /// What `/statusz` and `/flagz` show, if they are served.
+    pub zpages: Option<ZPages>,
 }
 
 impl Default for Transport {
@@ -62,6 +67,8 @@ impl Default for Transport {
             tls_versions: rustls::DEFAULT_VERSIONS.to_vec(),
             tls12_cipher_suites: Vec::new(),
             streaming_idle_timeout: Duration::from_secs(4 * 3600),
+            system_log_query: false,
+            zpages: None,
         }
     }
 }
@@ -124,7 +131,8 @@ async fn accept(
     local_path: Option<Arc<Volumes>>,
 ) {
     let certificate = options.certificate.clone();
-    accept_for(listener, certificate, transport, Arc::new(Server::new(options, host, local_path))).await;
+    let server = Arc::new(Server::new(options, transport.clone(), host, local_path));
+    accept_for(listener, certificate, transport, server).await;
 }
 
 pub(crate) async fn accept_for(

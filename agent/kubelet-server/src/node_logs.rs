@@ -15,12 +15,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustix::fs::{Dir, FileType, Mode, OFlags, openat};
 use tokio::io::AsyncReadExt;
 
-use crate::request::Query;
 use crate::response::{HttpError, Result, TEXT, streamed, whole};
 
 /// The most entries of a directory that are listed.
 const MAX_ENTRIES: usize = 50_000;
-const CHUNK: usize = 64 << 10;
+pub(crate) const CHUNK: usize = 64 << 10;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 enum Found {
@@ -28,10 +27,7 @@ enum Found {
     Listing(String),
 }
 
-pub(crate) async fn get(root: &Path, segments: &[&str], uri: &Uri, query: &Query) -> Result {
-    if query.get("query").is_some() {
-        return Err(HttpError::bad_request("query is not supported: name a file in the path"));
-    }
+pub(crate) async fn get(root: &Path, segments: &[&str], uri: &Uri) -> Result {
     let (root, path) = (root.to_owned(), segments.iter().collect::<PathBuf>());
     let found = tokio::task::spawn_blocking(move || find(&root, &path)).await.map_err(HttpError::internal)?;
     let found = found.map_err(|error| match error.kind() {

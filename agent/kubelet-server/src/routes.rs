@@ -13,11 +13,13 @@ use skiff_local_path::{Volumes, api};
 use skiff_stats::Provider;
 
 use crate::auth::Auth;
-use crate::listener::Connection;
+use crate::listener::{Connection, Transport};
 use crate::request::{self, Query, Request};
 use crate::response::{HttpError, JSON, Response, Result, whole};
 use crate::streams::{self, Target};
-use crate::{Host, Options, healthz, local_path, logs, metrics, node_logs, pods, summary};
+use crate::{
+    Host, Options, checkpoint, healthz, local_path, log_query, logs, metrics, node_logs, pods, summary,
+};
 
 /// What all connections share.
 pub(crate) struct Server {
@@ -26,14 +28,20 @@ pub(crate) struct Server {
     pub(crate) cri: Cri,
     pub(crate) watcher: logs::Watcher,
     node_logs_dir: PathBuf,
+    transport: Transport,
     local_path: Option<Arc<Volumes>>,
 }
 
 impl Server {
-    pub(crate) fn new(options: Options, host: Arc<dyn Host>, local_path: Option<Arc<Volumes>>) -> Server {
+    pub(crate) fn new(
+        options: Options,
+        transport: Transport,
+        host: Arc<dyn Host>,
+        local_path: Option<Arc<Volumes>>,
+    ) -> Server {
         let Options { node_name, client, cri, client_ca, node_logs_dir, .. } = options;
         let auth = Auth::new(node_name, client, client_ca);
-        Server { auth, host, cri, watcher: logs::Watcher::default(), node_logs_dir, local_path }
+        Server { auth, host, cri, watcher: logs::Watcher::default(), node_logs_dir, transport, local_path }
     }
 
     pub(crate) async fn handle(&self, request: Request, connection: &Connection) -> Response {
@@ -56,7 +64,7 @@ impl Server {
         let method = request.method();
         let is_allowed = match root {
             "exec" | "attach" | "portForward" => method == Method::GET || method == Method::POST,
-            "run" | api::ROUTE => method == Method::POST,
+            "run" | "checkpoint" | api::ROUTE => method == Method::POST,
             _ => method == Method::GET,
         };
         if !is_allowed {
@@ -77,7 +85,17 @@ impl Server {
             ("metrics", ["probes"]) => Ok(whole(metrics::CONTENT_TYPE, self.host.probe_metrics())),
             ("metrics", ["resource"]) => Ok(metrics::resource(&*self.stats()?, &self.host.pods()).await),
             ("metrics", ["cadvisor"]) => Ok(metrics::cadvisor(&*self.stats()?, &self.host.pods()).await),
-            ("logs", path) => node_logs::get(&self.node_logs_dir, path, request.uri(), &query).await,
+            ("logs", path) if query.get("query").is_none() => {
+                node_logs::get(&self.node_logs_dir, path, request.uri()).await
+            }
+            ("logs", []) if self.transport.system_log_query => {
+                log_query::get(&self.node_logs_dir, request.uri(), &query).await
+            }
+            ("logs", _) => Err(HttpError::bad_request("query requires enableSystemLogQuery, and no path")),
+            ("checkpoint", [_, _, container]) => {
+                checkpoint::post(self, Target::container(rest)?, container, &query).await
+            }
+            ("statusz" | "flagz", []) => self.zpage(root, &request),
             ("containerLogs", [namespace, pod, container]) => {
                 logs::get(self, namespace, pod, container, &query).await
             }
@@ -96,6 +114,16 @@ impl Server {
             }
             _ => Err(HttpError::no_route()),
         }
+    }
+
+    fn zpage(&self, name: &str, request: &Request) -> Result {
+        let pages = self.transport.zpages.as_ref().ok_or_else(HttpError::no_route)?;
+        let accept = request.headers().get("accept").and_then(|value| value.to_str().ok()).unwrap_or("");
+        let (content_type, text) = match name {
+            "flagz" => pages.flagz(accept),
+            _ => pages.statusz(accept, &["/configz", "/flagz", "/healthz", "/metrics"]),
+        };
+        Ok(whole(content_type, text))
     }
 
     fn stats(&self) -> Result<Arc<Provider>> {

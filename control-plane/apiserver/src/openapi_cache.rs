@@ -51,6 +51,13 @@ impl OpenApiCache {
         state.cleared += 1;
     }
 
+    /// The document at `path`, if it is cached. All others that start with `family` are dropped.
+    pub(crate) fn only(&self, family: &str, path: &str) -> Option<Arc<Document>> {
+        let mut state = self.0.lock();
+        state.documents.retain(|known, _| known == path || !known.starts_with(family));
+        state.documents.get(path).cloned()
+    }
+
     pub(crate) fn get(&self, path: &str, make: impl FnOnce() -> Vec<u8>) -> io::Result<Arc<Document>> {
         let cleared = {
             let state = self.0.lock();

@@ -189,7 +189,9 @@ fn subresources(root: &str) -> &'static [&'static str] {
     match root {
         "pods" | "runningpods" => &["pods", "proxy"],
         "healthz" => &["healthz", "proxy"],
-        "configz" => &["configz", "proxy"],
+        "checkpoint" => &["checkpoint"],
+        "statusz" => &["statusz"],
+        "configz" | "flagz" => &["configz", "proxy"],
         "stats" => &["stats"],
         "metrics" => &["metrics"],
         "logs" => &["log"],

@@ -48,7 +48,7 @@ impl<'a> Target<'a> {
         Ok(Target { container, ..Target::pod(pod)? })
     }
 
-    fn find_pod(self, server: &Server) -> Result<Arc<Pod>> {
+    pub(crate) fn find_pod(self, server: &Server) -> Result<Arc<Pod>> {
         let pod = server
             .host
             .pod(self.namespace, self.name)
@@ -60,7 +60,7 @@ impl<'a> Target<'a> {
     }
 
     /// The ID of the running container.
-    async fn find_container(self, server: &Server, pod: &Pod) -> Result<String> {
+    pub(crate) async fn find_container(self, server: &Server, pod: &Pod) -> Result<String> {
         let containers = server.cri.containers(Some(pod.uid())).await.map_err(runtime_error)?;
         let running = containers.into_iter().filter(|container| {
             container.state() == pb::ContainerState::ContainerRunning

@@ -164,6 +164,7 @@ impl State {
             "Exec" | "Attach" | "PortForward" => {
                 pb::StreamUrl { url: self.stream_url.clone() }.encode_to_vec()
             }
+            "CheckpointContainer" => Vec::new(),
             "ExecSync" => {
                 let stdout = decode::<pb::ExecSyncRequest>(body).cmd.join("|").into();
                 pb::ExecSyncResponse { stdout, ..Default::default() }.encode_to_vec()

@@ -57,6 +57,7 @@ const FIELDS: &[(&str, &str, Shape)] = &[
     ("enableDebuggingHandlers", "enable-debugging-handlers", Scalar),
     ("enableServer", "enable-server", Scalar),
     ("enableSystemLogHandler", "enable-system-log-handler", Scalar),
+    ("enableSystemLogQuery", "enable-system-log-query", Scalar),
     ("enforceNodeAllocatable", "enforce-node-allocatable", List),
     ("evictionHard", "eviction-hard", Map('<')),
     ("evictionMaxPodGracePeriod", "eviction-max-pod-grace-period", Scalar),

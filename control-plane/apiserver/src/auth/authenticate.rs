@@ -223,6 +223,7 @@ impl Authenticator {
         let api_audiences = self.tokens.api_audiences();
         let user = match (source, jwt) {
             (Source::ServiceAccount, Some(jwt)) => {
+                self.tokens.fetch_key_of(jwt).await;
                 let Some(verified) = self.tokens.verify(jwt, wanted)? else { return Ok(None) };
                 self.validator.validate(listers, token, &verified).await?;
                 return Ok(Some(Authenticated { user: verified.user, audiences: verified.audiences }));

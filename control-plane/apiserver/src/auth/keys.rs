@@ -12,6 +12,8 @@ use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 use x509_parser::public_key::PublicKey;
 
+use super::jwt::Jwt;
+
 /// The PEM keys of ServiceAccount tokens.
 pub struct ServiceKeys {
     /// The private key that signs, as PKCS #8.
@@ -33,7 +35,7 @@ pub(super) struct Key {
     pub(super) id: String,
     pub(super) algorithm: Algorithm,
     pub(super) key: DecodingKey,
-    /// The key as a JWK.
+    /// The key as a JWK; null if discovery leaves it out.
     pub(super) described: Value,
 }
 
@@ -55,7 +57,14 @@ impl Keys {
 }
 
 impl Key {
-    fn read(pem: &str) -> Result<Key, String> {
+    pub(super) fn has_signed(&self, jwt: &Jwt<'_>) -> bool {
+        jwt.header.alg.parse::<Algorithm>().is_ok_and(|algorithm| algorithm == self.algorithm)
+            && jwt.may_name(&self.id)
+            && jsonwebtoken::crypto::verify(jwt.signature, jwt.signed.as_bytes(), &self.key, self.algorithm)
+                .unwrap_or(false)
+    }
+
+    pub(super) fn read(pem: &str) -> Result<Key, String> {
         let wrong = |e: &dyn std::fmt::Display| format!("invalid service account public key: {e}");
         let der = SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()).map_err(|e| wrong(&e))?;
         let (_, parsed) = SubjectPublicKeyInfo::from_der(&der).map_err(|e| wrong(&e))?;

@@ -15,6 +15,7 @@ mod authorization_webhook;
 mod authorize;
 pub mod bootstrap;
 mod config;
+mod external_signer;
 mod http_client;
 mod impersonation;
 mod jwt;

@@ -1,15 +1,19 @@
 //! Signs and verifies service account tokens: bound ones, and the legacy ones of Secrets. Upstream:
 //! pkg/serviceaccount.
 
-use jsonwebtoken::{Algorithm, Header};
+use std::sync::Arc;
+
+use jsonwebtoken::Header;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::external_signer::ExternalSigner;
 use super::jwt::Jwt;
-use super::keys::Keys;
+use super::keys::{Key, Keys};
 use super::token::{TokenError, intersection};
 use super::{AuthenticationConfig, ServiceKeys, User};
+use crate::error::Error;
 use crate::object;
 use crate::request::user::CREDENTIAL_ID;
 
@@ -34,6 +38,7 @@ pub(super) struct TokenSettings {
     pub(super) jwks_uri: Option<String>,
     pub(super) max_seconds: i64,
     pub(super) extend_expiration: bool,
+    pub(super) signer: Option<Arc<ExternalSigner>>,
 }
 
 impl Default for TokenSettings {
@@ -44,6 +49,7 @@ impl Default for TokenSettings {
             jwks_uri: None,
             max_seconds: MAX_SECONDS,
             extend_expiration: true,
+            signer: None,
         }
     }
 }
@@ -209,7 +215,7 @@ impl Tokens {
     pub fn discovery(&self, address: &str) -> Value {
         let jwks_uri = self.settings.jwks_uri.clone();
         let algorithms: std::collections::BTreeSet<String> =
-            self.keys.read().checking.iter().map(|key| format!("{:?}", key.algorithm)).collect();
+            self.published().iter().map(|key| object::text(key, "alg").to_owned()).collect();
         json!({
             "issuer": self.issuer(),
             "jwks_uri": jwks_uri.unwrap_or_else(|| format!("https://{address}/openid/v1/jwks")),
@@ -222,8 +228,46 @@ impl Tokens {
     /// The public keys, in the form of JWKS.
     #[must_use]
     pub fn public(&self) -> Value {
-        let keys = self.keys.read();
-        json!({ "keys": keys.checking.iter().map(|key| &key.described).collect::<Vec<_>>() })
+        json!({ "keys": self.published() })
+    }
+
+    fn published(&self) -> Vec<Value> {
+        self.with_bound_keys(|keys| {
+            keys.iter().map(|key| key.described.clone()).filter(Value::is_object).collect()
+        })
+    }
+
+    /// Reads the keys that verify bound tokens.
+    fn with_bound_keys<T>(&self, read: impl FnOnce(&[Key]) -> T) -> T {
+        match &self.settings.signer {
+            Some(signer) => read(&signer.published().keys),
+            None => read(&self.keys.read().checking),
+        }
+    }
+
+    /// Keeps the external signer's keys current until dropped; returns at once without one.
+    pub(crate) async fn run(&self) {
+        if let Some(signer) = &self.settings.signer {
+            signer.run().await;
+        }
+    }
+
+    /// Gets ready for [`Tokens::verify`], which refuses a token whose key cannot be fetched.
+    pub(super) async fn fetch_key_of(&self, jwt: &Jwt<'_>) {
+        let is_bound = self.settings.issuers.iter().any(|issuer| issuer == jwt.issuer());
+        if let Some(signer) = &self.settings.signer
+            && is_bound
+        {
+            let _ = Box::pin(signer.fetch_key_of(jwt)).await;
+        }
+    }
+
+    /// As [`Tokens::make`], by the external signer if there is one.
+    pub(crate) async fn issue(&self, request: &TokenRequest) -> Result<(String, i64), Error> {
+        let Some(signer) = &self.settings.signer else { return self.make(request).map_err(Error::internal) };
+        let (claims, end) = self.claims(request, signer.max_seconds().await.map_err(Error::internal)?);
+        let claims = serde_json::to_vec(&claims).map_err(Error::internal)?;
+        Ok((signer.sign(&claims).await.map_err(Error::internal)?, end))
     }
 
     /// Issues a token; returns it and its expiry.
@@ -231,8 +275,14 @@ impl Tokens {
     /// # Errors
     /// Signing failed.
     pub fn make(&self, request: &TokenRequest) -> Result<(String, i64), String> {
+        let (claims, end) = self.claims(request, MAX_SECONDS);
+        self.sign(&claims).map(|token| (token, end))
+    }
+
+    /// With the expiry that the client is told. `limit` bounds an extended lifetime too.
+    fn claims(&self, request: &TokenRequest, limit: i64) -> (Claims, i64) {
         let now = object::now();
-        let end = now + request.seconds.min(self.max_seconds());
+        let end = now + request.seconds.min(self.max_seconds()).min(limit);
         let audiences = match request.audiences.as_slice() {
             [] => self.api_audiences(),
             audiences => audiences,
@@ -243,7 +293,7 @@ impl Tokens {
             && audiences.iter().all(|audience| self.api_audiences().contains(audience));
         let claims = Claims {
             aud: audiences.to_vec(),
-            exp: if is_extended { now + EXTENDED_SECONDS } else { end },
+            exp: if is_extended { now + EXTENDED_SECONDS.min(limit) } else { end },
             iat: now,
             iss: self.issuer().to_owned(),
             jti: object::uid(),
@@ -258,7 +308,7 @@ impl Tokens {
                 warnafter: is_extended.then_some(end),
             },
         };
-        self.sign(&claims).map(|token| (token, end))
+        (claims, end)
     }
 
     /// Issues the token of a Secret of type `kubernetes.io/service-account-token`. It has no expiry and no audience.
@@ -291,13 +341,8 @@ impl Tokens {
         if !is_legacy && !self.settings.issuers.iter().any(|issuer| issuer == jwt.issuer()) {
             return Ok(None);
         }
-        let algorithm: Algorithm = jwt.header.alg.parse().map_err(|_| TokenError::Signature)?;
-        let is_signed = self.keys.read().checking.iter().any(|key| {
-            key.algorithm == algorithm
-                && jwt.may_name(&key.id)
-                && jsonwebtoken::crypto::verify(jwt.signature, jwt.signed.as_bytes(), &key.key, algorithm)
-                    .unwrap_or(false)
-        });
+        let any = |keys: &[Key]| keys.iter().any(|key| key.has_signed(jwt));
+        let is_signed = if is_legacy { any(&self.keys.read().checking) } else { self.with_bound_keys(any) };
         if !is_signed {
             return Err(TokenError::Signature);
         }

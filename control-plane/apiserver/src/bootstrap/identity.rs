@@ -37,7 +37,7 @@ impl ApiServer {
         async move {
             let mut stop = self.stop.clone();
             tokio::select! {
-                () = stop.wait_for(|stopped| *stopped).map(drop) => {}
+                () = async { drop(stop.wait_for(|stopped| *stopped).await) } => {}
                 () = self.hold_identity_lease(&hostname) => {}
                 () = self.sync_cluster_info() => {}
             }

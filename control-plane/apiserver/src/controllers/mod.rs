@@ -55,6 +55,7 @@ impl ApiServer {
                 supervise("kubernetes-service", || self.run_endpoint_reconciler()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("authorization", || self.authorizer.config.run()),
+                supervise("token-keys", || self.tokens.run()),
                 supervise("compaction", || self.engine.storage.compact())
             );
         }

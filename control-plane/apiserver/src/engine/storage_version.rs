@@ -1,7 +1,10 @@
 //! Converts objects between the served version and the storage version.
 
+use serde::Deserialize;
 use serde_json::Value;
 
+use super::{Engine, Target};
+use crate::error::Result;
 use crate::object;
 use crate::resource::Resource;
 
@@ -33,4 +36,23 @@ pub fn stored(resource: &Resource, mut served: Value) -> Value {
         _ => resource.api_version(),
     };
     object::ordered(served, &version, &resource.kind)
+}
+
+impl Engine {
+    /// Whether a custom resource is stored in a former storage version. An update must then write it even if nothing
+    /// changed: that is how storage migrations work.
+    pub(super) async fn needs_migration(&self, target: &Target) -> Result<bool> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct TypeMeta {
+            api_version: String,
+        }
+        let (Some(storage), Some(_)) = (&target.resource.storage, &target.resource.custom) else {
+            return Ok(false);
+        };
+        // The update has just made a linearizable read.
+        let found = self.storage.get(&storage.prefix, &target.key(), true).await?;
+        let found = found.and_then(|kv| serde_json::from_slice::<TypeMeta>(&kv.value).ok());
+        Ok(found.is_some_and(|found| found.api_version != storage.api_version))
+    }
 }

@@ -446,3 +446,25 @@ async fn a_defined_resource_is_described_as_its_users_did() {
     let made = &document["definitions"][metadata]["properties"]["creationTimestamp"];
     assert!(text(made, "/description").starts_with("CreationTimestamp is a timestamp"));
 }
+
+#[tokio::test]
+async fn an_update_without_a_change_migrates_to_the_storage_version_once() {
+    let server = Server::start().await;
+    server.run();
+    server.post(DEFINITIONS, definition()).await.good();
+    let train = json!({ "apiVersion": "example.com/v1", "kind": "Train", "metadata": { "name": "a" }, "spec": { "line": "S1" } });
+    let created = crate::node::eventually(async || {
+        Some(server.post(TRAINS, train.clone()).await).filter(|reply| reply.code == 201)
+    })
+    .await;
+    let path = format!("{TRAINS}/a");
+    let touch = async || server.put(&path, &server.get(&path).await.good()).await.good();
+    assert_eq!(touch().await, created.body);
+    let mut versions = definition()["spec"]["versions"].take();
+    (versions[0]["storage"], versions[1]["storage"]) = (json!(false), json!(true));
+    let patch = json!({ "spec": { "versions": versions } }).to_string();
+    server.patch(&format!("{DEFINITIONS}/trains.example.com"), "merge-patch+json", &patch).await.good();
+    let migrated =
+        crate::node::eventually(async || Some(touch().await).filter(|now| *now != created.body)).await;
+    assert_eq!(touch().await, migrated);
+}

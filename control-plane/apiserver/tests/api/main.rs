@@ -12,6 +12,7 @@ mod dual_stack;
 mod fairness;
 mod identities;
 mod in_process;
+mod introspection;
 mod kubelet;
 mod kubernetes_service;
 mod limits;

@@ -13,6 +13,7 @@ use reqwest::Url;
 
 pub use self::error::AuthenticationConfigError;
 pub(super) use self::structured::{Anonymous, ConfigFile};
+use super::external_signer::ExternalSigner;
 use super::oidc::{Algorithm, ClaimValidationRule, Issuers, JwtAuthenticatorSpec, PrefixedMapping};
 use super::token_file::TokenFile;
 use super::token_webhook::TokenWebhook;
@@ -20,7 +21,7 @@ use super::tokens::{MAX_SECONDS, TokenSettings};
 
 type Result<T> = std::result::Result<T, AuthenticationConfigError>;
 
-const FLAGS: [&str; 21] = [
+const FLAGS: [&str; 22] = [
     "anonymous-auth",
     "api-audiences",
     "authentication-config",
@@ -41,6 +42,7 @@ const FLAGS: [&str; 21] = [
     "service-account-jwks-uri",
     "service-account-lookup",
     "service-account-max-token-expiration",
+    "service-account-signing-endpoint",
     "token-auth-file",
 ];
 /// Paths that load balancers probe without credentials. As with K3s, nothing else is anonymous by default.
@@ -201,6 +203,7 @@ fn service_accounts(flags: Flags<'_>) -> Result<TokenSettings> {
         audiences: flags.list("api-audiences").map(str::to_owned).collect(),
         jwks_uri: jwks_uri.map(str::to_owned),
         max_seconds,
+        signer: flags.text("service-account-signing-endpoint").map(ExternalSigner::new).map(Arc::new),
         extend_expiration: flags.boolean("service-account-extend-token-expiration")?.unwrap_or(true),
     })
 }

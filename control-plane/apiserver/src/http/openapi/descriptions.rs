@@ -9,13 +9,14 @@ use serde_json::{Value, json};
 /// own), a tab and a JSON string.
 const DESCRIPTIONS: &str = include_str!(concat!(env!("OUT_DIR"), "/descriptions.txt"));
 
-/// Adds the descriptions to the definitions of an OpenAPI v2 or v3 document.
+/// Adds the descriptions and enum values to the definitions of an OpenAPI v2 or v3 document.
 pub(super) fn add(mut document: Value) -> Value {
     let is_v3 = document.get("openapi").is_some();
     let Some(definitions) = document.pointer_mut(if is_v3 { "/components/schemas" } else { "/definitions" })
     else {
         return document;
     };
+    super::enums::add(definitions);
     for (name, lines) in DESCRIPTIONS.split("\n\n").filter_map(|block| block.split_once('\n')) {
         let Some(definition) = definitions.get_mut(name) else { continue };
         for (field, literal) in lines.lines().filter_map(|line| line.split_once('\t')) {

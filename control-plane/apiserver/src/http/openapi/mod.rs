@@ -2,9 +2,13 @@
 //!
 //! Upstream: `k8s.io/kube-openapi/pkg/handler3`.
 
+mod aggregated;
+mod connect;
 mod descriptions;
+mod enums;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -14,6 +18,7 @@ use serde_json::{Value, json};
 use skiff_schema::openapi;
 
 use super::{plain, with_etag, with_hash};
+use crate::aggregation::Backend;
 use crate::error::{Error, Result};
 use crate::openapi_cache::Document;
 use crate::resource::Registry;
@@ -22,20 +27,23 @@ use crate::server::ApiServer;
 /// The media types of OpenAPI v2 in protobuf: the current one and the deprecated one.
 const BINARY: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 const BINARY_BEFORE: &str = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
+/// For the document of an aggregated API server.
+const BACKEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ApiServer {
     /// `/openapi/v2`, `/openapi/v3`, and the documents that the latter links to.
-    pub(super) fn openapi(&self, segments: &[&str], parts: &Parts) -> Result<Response> {
+    pub(super) async fn openapi(&self, segments: &[&str], parts: &Parts) -> Result<Response> {
         let json = "application/json";
         match segments {
             ["openapi", "v2"] => {
                 let accepted = parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
                 let takes = |form: &str| accepted.is_none_or(|accepted| accepted.contains(form));
-                let (form, document) = match () {
-                    () if takes("json") || takes("*/*") => (json, self.swagger()?),
-                    () if takes(BINARY) || takes(BINARY_BEFORE) => (BINARY, self.binary_swagger()?),
+                let form = match () {
+                    () if takes("json") || takes("*/*") => json,
+                    () if takes(BINARY) || takes(BINARY_BEFORE) => BINARY,
                     () => return Err(Error::not_acceptable(&format!("{json}, {BINARY}"))),
                 };
+                let document = Box::pin(self.swagger(form)).await?;
                 serve(&parts.headers, form, &document)
             }
             ["openapi", "v3"] => {
@@ -66,14 +74,39 @@ impl ApiServer {
         }
     }
 
-    /// The OpenAPI v2 document.
-    fn swagger(&self) -> Result<Arc<Document>> {
-        self.documents.get("v2", || self.all().to_string().into_bytes()).map_err(Error::internal)
-    }
-
-    /// The same in protobuf.
-    fn binary_swagger(&self) -> Result<Arc<Document>> {
-        self.documents.get("v2 in protobuf", || openapi::binary(&self.all())).map_err(Error::internal)
+    /// The OpenAPI v2 document in a media type. It is built again when an aggregated API or its v3 hash changes.
+    async fn swagger(&self, form: &str) -> Result<Arc<Document>> {
+        let api_services = self.api_services.borrow().clone();
+        let (mut key, mut prefixes, mut fetches) = (form.to_owned(), Vec::new(), Vec::new());
+        for api_service in api_services.iter() {
+            if let Backend::Service(endpoint) = &api_service.backend
+                && api_service.is_available
+            {
+                key = format!("{key} {} {:?}", api_service.path(), api_service.document);
+                prefixes.push(api_service.path());
+                fetches.push(self.webhook_client.get(
+                    &self.engine.caches,
+                    endpoint,
+                    "/openapi/v2",
+                    BACKEND_TIMEOUT,
+                ));
+            }
+        }
+        if let Some(document) = self.documents.only(form, &key) {
+            return Ok(document);
+        }
+        let others = futures::future::join_all(fetches).await;
+        let build = || {
+            let mut document = self.all();
+            connect::add(&mut document, &self.registry);
+            for (prefix, other) in prefixes.iter().zip(others) {
+                if other.ok().and_then(|other| aggregated::merge(&mut document, prefix, &other)).is_none() {
+                    tracing::info!(%prefix, "an aggregated API has no usable OpenAPI v2 document");
+                }
+            }
+            if form == BINARY { openapi::binary(&document) } else { document.to_string().into_bytes() }
+        };
+        self.documents.get(&key, build).map_err(Error::internal)
     }
 
     fn all(&self) -> Value {
@@ -87,8 +120,13 @@ impl ApiServer {
 
     fn document(&self, group: &str, version: &str) -> Result<Arc<Document>> {
         let path = format!("{group}/{version}");
-        let build =
-            || descriptions::add(openapi::v3(group, version, &described(&self.registry(), group, version)));
+        let build = || {
+            let mut document = openapi::v3(group, version, &described(&self.registry(), group, version));
+            if group.is_empty() {
+                connect::add(&mut document, &self.registry);
+            }
+            descriptions::add(document)
+        };
         self.documents.get(&path, || build().to_string().into_bytes()).map_err(Error::internal)
     }
 

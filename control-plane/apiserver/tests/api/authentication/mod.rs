@@ -1,6 +1,7 @@
 //! Authentication: service account tokens, OIDC, token webhooks, token files, and what the audit log says of it.
 
 mod audit;
+mod backends;
 mod flags;
 mod oidc;
 mod service_accounts;
