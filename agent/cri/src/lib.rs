@@ -4,6 +4,7 @@
 //!
 //! Upstream: `k8s.io/cri-client`.
 
+mod checkpoint;
 mod devices;
 mod error;
 pub mod labels;

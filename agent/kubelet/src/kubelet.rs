@@ -268,6 +268,10 @@ fn claim_folders(config: &Config) -> Result<File, KubeletError> {
 }
 
 impl Host for Kubelet {
+    fn checkpoints_dir(&self) -> Option<std::path::PathBuf> {
+        Some(self.config.root_dir.join("checkpoints"))
+    }
+
     fn pods(&self) -> Vec<Arc<Pod>> {
         let handles = self.context().map(|context| context.pods.all()).unwrap_or_default();
         handles.iter().filter_map(|handle| handle.with_status()).collect()

@@ -128,6 +128,7 @@ impl Engine {
             return Err(error);
         }
         let is_unchanged = is_same(&new, &live)
+            && !self.needs_migration(target).await?
             && !self.storage.is_stale(storage_prefix(&target.resource)?, &target.key()).await?;
         let tried = match is_unchanged {
             true => Ok(UpdateOutcome::Done(target.view(&live))),

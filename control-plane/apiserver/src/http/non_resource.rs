@@ -32,7 +32,7 @@ impl ApiServer {
             [probe @ ("healthz" | "livez" | "readyz"), check @ ..] => {
                 return Ok(self.health(&super::health::API_SERVER, probe, check, parameters).await);
             }
-            ["openapi", ..] => return self.openapi(&segments, parts),
+            ["openapi", ..] => return self.openapi(&segments, parts).await,
             ["metrics"] => return Ok(self.metrics_page()),
             ["metrics", "slis"] => return Ok(self.slis(&super::health::API_SERVER).await),
             ["debug", "api_priority_and_fairness", name] => {

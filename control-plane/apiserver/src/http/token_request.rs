@@ -146,7 +146,7 @@ impl ApiServer {
                 wanted.seconds
             ));
         }
-        let (token, end) = self.tokens.make(&wanted).map_err(Error::internal)?;
+        let (token, end) = Box::pin(self.tokens.issue(&wanted)).await?;
         request["metadata"]["name"] = target.name.clone().into();
         request["metadata"]["namespace"] = target.namespace.clone().into();
         request["metadata"]["uid"] = wanted.account.uid.into();
