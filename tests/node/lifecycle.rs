@@ -240,3 +240,42 @@ fn an_ephemeral_container_runs_once() {
     let pod = ns.pod("box");
     assert_eq!((pod.restarts("first"), pod.restarts("main"), pod.is_ready()), (0, 0, true));
 }
+
+#[test]
+fn a_rule_restarts_all_containers_in_place() {
+    let ns = scenario("restart-all");
+    ns.create_pod(
+        "gang",
+        "
+        restartPolicy: Never
+        volumes: [{name: v, emptyDir: {}}]
+        initContainers:
+        - {name: init, script: 'mkdir /v/first || mkdir /v/second', volumeMounts: [{name: v, mountPath: /v}]}
+        containers:
+        - script: 'until test -e /v/up; do sleep 1; done; test -e /v/second || exit 42'
+          volumeMounts: [{name: v, mountPath: /v}]
+          restartPolicy: Never
+          restartPolicyRules: [{action: RestartAllContainers, exitCodes: {operator: In, values: [42]}}]
+        - name: other
+          script: 'test -e /v/second || { mkdir /v/up; sleep 3600; }'
+          volumeMounts: [{name: v, mountPath: /v}]",
+    );
+    let pod = ns.wait_ended("gang");
+    assert_eq!((pod.phase(), pod.restarts("main"), pod.restarts("other")), ("Succeeded", 1, 1));
+    assert_eq!(pod.condition("AllContainersRestarting")["status"], "False");
+}
+
+#[test]
+fn a_critical_pod_preempts_the_holder_of_its_resource() {
+    let ns = scenario("preemption");
+    let (node, seat) = (ns.node.name(), json!({"example.com/seat": "1"}));
+    let status = json!({"status": {"capacity": seat, "allocatable": seat}});
+    SHARED.cluster.api.patch(&format!("/api/v1/nodes/{node}/status"), &status);
+    let mut spec = json!({"nodeName": node, "containers": [{"resources": {"limits": seat}}]});
+    ns.run_pod("holder", &spec.to_string());
+    spec["priorityClassName"] = json!("system-node-critical");
+    ns.run_pod("critical", &spec.to_string());
+    let holder = ns.wait_ended("holder");
+    assert_eq!((holder.phase(), text(&holder["status"]["reason"])), ("Failed", "Preempting"));
+    assert_eq!(holder.condition("DisruptionTarget")["reason"], "TerminationByKubelet");
+}

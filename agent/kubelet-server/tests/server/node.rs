@@ -111,10 +111,15 @@ impl Client for ApiServer {
 pub(crate) struct Kubelet {
     pub(crate) pods: Mutex<Vec<Arc<Pod>>>,
     pub(crate) fault: Mutex<Option<String>>,
+    pub(crate) checkpoints: Mutex<Option<PathBuf>>,
     pub(crate) stats: Mutex<Option<Arc<Provider>>>,
 }
 
 impl Host for Kubelet {
+    fn checkpoints_dir(&self) -> Option<PathBuf> {
+        self.checkpoints.lock().clone()
+    }
+
     fn pods(&self) -> Vec<Arc<Pod>> {
         self.pods.lock().clone()
     }

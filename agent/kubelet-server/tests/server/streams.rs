@@ -137,3 +137,16 @@ async fn run_gives_the_output() {
         (200, "ls|-l".into())
     );
 }
+
+#[tokio::test]
+async fn a_checkpoint_is_of_a_container_of_the_pod() {
+    let node = Node::start().await;
+    *node.kubelet.checkpoints.lock() = Some(node.path("checkpoints"));
+    for (rest, status) in [("absent/app", 404), ("web/absent", 404), ("web/app?timeout=x", 400)] {
+        assert_eq!(text(node.send(&format!("POST /checkpoint/default/{rest}"), &[]).await).await.0, status);
+    }
+    let (status, body) = text(node.send("POST /checkpoint/default/web/app", &[]).await).await;
+    assert!(status == 200 && body.contains("/checkpoints/checkpoint-web_default-app-"), "{body}");
+    let requests = node.runtime.lock().requests::<pb::Id>("CheckpointContainer");
+    assert_eq!(requests, [pb::Id { id: "app-web".into() }]);
+}

@@ -24,6 +24,7 @@ async fn a_pod_without_room_is_told_why_and_gets_a_node_when_there_is_one() {
     cluster.create("", "pods", pod("second", "8", "")).await;
     let waits = |pod: &Value| pod["status"]["conditions"][0]["reason"] == "Unschedulable";
     let told = cluster.until(("", "pods", "second"), waits).await;
+    assert_eq!(told["status"]["conditions"][0]["observedGeneration"], 1);
     let message = told["status"]["conditions"][0]["message"].as_str().unwrap();
     assert!(message.starts_with("0/1 nodes are available: 1 Insufficient cpu."), "{message}");
     let events = cluster
