@@ -16,7 +16,7 @@ components=(containerd runc cni kubectl)
 programs() {
     case $1 in
     containerd) echo containerd containerd-shim-runc-v2 ctr ;;
-    cni) echo host-local bridge loopback portmap bandwidth ;;
+    cni) echo host-local bridge loopback portmap bandwidth macvlan ipvlan static ;;
     *) echo "$1" ;;
     esac
 }

@@ -16,6 +16,7 @@
 //!
 //! K3s: `pkg/agent/containerd`.
 
+mod cni_dir;
 mod config;
 mod config_toml;
 mod error;

@@ -126,6 +126,17 @@ impl Programs {
         Programs::find_in(config, search_dirs(), &CNI_DIRS.map(PathBuf::from))
     }
 
+    /// Moves `cni_bin_dir` to the data directory, unless it is one of the host's. Blocks.
+    pub(crate) fn use_lasting_cni_dir(&mut self, config: &Config) {
+        if CNI_DIRS.iter().all(|dir| self.cni_bin_dir != Path::new(dir)) {
+            let dir = config.agent_dir.join("cni");
+            match crate::cni_dir::link_plugins(&self.cni_bin_dir, &dir) {
+                Ok(()) => self.cni_bin_dir = dir,
+                Err(error) => tracing::warn!(dir = %dir.display(), %error, "cannot link the CNI plugins"),
+            }
+        }
+    }
+
     fn find_in(config: &Config, mut dirs: Vec<PathBuf>, cni_dirs: &[PathBuf]) -> Result<Programs, Error> {
         let containerd = find_in(&dirs, "containerd");
         // The shim and ctr of the same release come first.

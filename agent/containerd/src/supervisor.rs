@@ -46,8 +46,9 @@ impl Containerd {
 
     async fn launch(config: Config) -> Result<Containerd, Error> {
         let (setup, lock) = blocking(move || {
-            let setup = Setup::detect(config)?;
+            let mut setup = Setup::detect(config)?;
             let lock = process::lock(&setup.config)?;
+            setup.programs.use_lasting_cni_dir(&setup.config);
             k3s_paths::link_node_paths(&setup.config, &setup.programs.cni_bin_dir);
             Ok::<_, Error>((Arc::new(setup), lock))
         })

@@ -162,6 +162,7 @@ image_pull_with_sync_fs = true
 enable_selinux = {selinux}
 enable_unprivileged_ports = true
 enable_unprivileged_icmp = true
+enable_cdi = true
 device_ownership_from_security_context = {nonroot_devices}
 restrict_oom_score_adj = {restrict_oom_score_adj}
 disable_apparmor = {disable_apparmor}
