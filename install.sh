@@ -444,7 +444,7 @@ missing_packages() { # missing_packages <manager>
 copy_runtime() {
     mkdir -p "$RUNTIME_DIR" || return 0
     for program in containerd containerd-shim-runc-v2 ctr runc crun crictl kubectl \
-        bridge host-local loopback portmap bandwidth; do
+        bridge host-local loopback portmap bandwidth macvlan ipvlan static; do
         from=$INSTALL_SKIFF_RUNTIME_DIR/$program
         if [ ! -f "$from" ] || cmp -s "$from" "$RUNTIME_DIR/$program"; then continue; fi
         # A copy may lack libraries that the original finds beside itself.
@@ -872,7 +872,7 @@ SCRIPT
 # What a server and an agent write into their folders.
 SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json
     crashes.json'
-AGENT_FILES='containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
+AGENT_FILES='cni containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
     service-ports-ip.json service-ports-ip.new service-ports-ip6.json service-ports-ip6.new
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
     client-kube-proxy.crt client-kube-proxy.key client-skiff-controller.crt client-skiff-controller.key autonomy'
@@ -982,7 +982,9 @@ case "$data" in
         ;;
 esac
 # Upstream's kubelet makes device-plugins here, and logs beside us, whatever its own root folder is.
-if is_our_root "$KUBELET" && [ ! -e "$KUBELET/device-plugins" ]; then
+plugins=$KUBELET/device-plugins
+if is_our_root "$KUBELET" && [ ! -e "$plugins/kubelet_internal_checkpoint" ] &&
+    { [ ! -e "$plugins" ] || [ -e "$plugins/skiff-kubelet" ]; }; then
     [ ! -L /var/lib/kubelet ] || echo "skiff: keeping $KUBELET, to which /var/lib/kubelet was a symlink"
     remove /var/lib/kubelet /var/log/pods /var/log/containers
 elif [ -d "$KUBELET" ]; then

@@ -50,6 +50,8 @@ for name in k3s.yaml server/manifests server/node-token agent/containerd agent/i
 done
 # Not what another kubelet has used.
 kubelet=/var/lib/kubelet
-if [ -e $kubelet/skiff-kubelet ] && [ ! -e $kubelet/cpu_manager_state ] && [ ! -e $kubelet/device-plugins ]; then
+plugins=$kubelet/device-plugins
+if [ -e $kubelet/skiff-kubelet ] && [ ! -e $kubelet/cpu_manager_state ] && [ ! -e $plugins/kubelet_internal_checkpoint ] &&
+    { [ ! -e $plugins ] || [ -e $plugins/skiff-kubelet ]; }; then
     remove $kubelet /var/log/pods /var/log/containers
 fi

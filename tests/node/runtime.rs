@@ -63,7 +63,8 @@ fn after_a_takeover_the_kubelet_folder_is_adopted_once_k3s_and_its_pods_have_end
     node.end("KILL");
     let stranded = "pods/0a/volumes/kubernetes.io~iscsi/pv";
     node.host.script(&format!(
-        "cd /var/lib/kubelet; rm skiff-kubelet; mkdir -p pod-resources device-plugins checkpoints {stranded}
+        "cd /var/lib/kubelet; rm skiff-kubelet pod-resources/kubelet.sock device-plugins/kubelet.sock
+         mkdir -p checkpoints {stranded}
          touch cpu_manager_state memory_manager_state allocated_pods_state {stranded}/file"
     ));
     let wait_log = |part: &str| eventually(part, || require(node.log().contains(part), "it is not logged"));

@@ -1,4 +1,4 @@
-//! CreateContainer with block devices.
+//! CreateContainer with device files and CDI devices.
 //!
 //! [`pb::ContainerConfig`] is public and exhaustive, so it cannot gain `devices`. Protobuf messages merge when they
 //! are concatenated, and the field is appended to the encoded configuration instead.
@@ -15,6 +15,14 @@ use crate::{Cri, Result, TIMEOUT, pb};
 struct Devices {
     #[prost(message, repeated, tag = "8")]
     devices: Vec<pb::Device>,
+    #[prost(message, repeated, tag = "17")]
+    cdi_devices: Vec<CdiDevice>,
+}
+
+#[derive(Message)]
+struct CdiDevice {
+    #[prost(string, tag = "1")]
+    name: String,
 }
 
 /// `CreateContainerRequest` with its configuration encoded.
@@ -35,12 +43,24 @@ impl Cri {
         request: pb::CreateContainerRequest,
         devices: Vec<pb::Device>,
     ) -> Result<String> {
-        if devices.is_empty() {
+        self.create_container_with_cdi_devices(request, devices, Vec::new()).await
+    }
+
+    /// The same, also with devices by their names in the Container Device Interface.
+    pub async fn create_container_with_cdi_devices(
+        &self,
+        request: pb::CreateContainerRequest,
+        devices: Vec<pb::Device>,
+        cdi_devices: Vec<String>,
+    ) -> Result<String> {
+        if devices.is_empty() && cdi_devices.is_empty() {
             return self.create_container(request).await;
         }
         let pb::CreateContainerRequest { pod_sandbox_id, config, sandbox_config } = request;
+        let cdi_devices = cdi_devices.into_iter().map(|name| CdiDevice { name }).collect();
         let config =
-            [config.unwrap_or_default().encode_to_vec(), Devices { devices }.encode_to_vec()].concat();
+            [config.unwrap_or_default().encode_to_vec(), Devices { devices, cdi_devices }.encode_to_vec()]
+                .concat();
         let mut request = tonic::Request::new(Request { pod_sandbox_id, config, sandbox_config });
         request.set_timeout(TIMEOUT);
         let mut client = Grpc::new(self.runtime.clone());

@@ -52,7 +52,8 @@ macro_rules! call {
     };
 }
 
-fn channel(socket: &Path) -> Channel {
+/// A gRPC channel to a plugin's socket, which connects at the first call.
+pub fn channel(socket: &Path) -> Channel {
     let socket = socket.to_owned();
     let connect = move |_| {
         let socket = socket.clone();

@@ -30,9 +30,11 @@ use skiff_kube::events::Recorder;
 use skiff_kube::object_cache::ObjectCache;
 use tokio::sync::{Notify, watch};
 
+pub use client::channel as plugin_channel;
 pub use error::Error;
 pub use mount::Mount;
 pub use mount_table::supports_selinux_relabel;
+pub use plugin_manager::{PluginHandler, PluginInfo};
 
 /// The messages of `csi.v1` and `pluginregistration`.
 #[allow(clippy::all, unreachable_pub, dead_code)]
@@ -145,7 +147,12 @@ impl Csi {
 
     /// Registers and deregisters the drivers in `plugins_registry`, and keeps the CSINode current. Never returns.
     pub async fn run(self) {
-        tokio::join!(Box::pin(plugin_manager::run(&self.0)), Box::pin(node_info::run(&self.0)));
+        self.run_with_handler(None).await;
+    }
+
+    /// [`Csi::run`], with a handler for the other types of plugins in that directory.
+    pub async fn run_with_handler(self, handler: Option<Arc<dyn PluginHandler>>) {
+        tokio::join!(Box::pin(plugin_manager::run(&self.0, handler)), Box::pin(node_info::run(&self.0)));
     }
 
     /// Starts to set up the pod's volume `name`; `wake` is notified when [`Mount::published`] has changed.

@@ -27,6 +27,31 @@ const MIN_UPDATE_PERIOD: i64 = 10;
 /// Distinguishes a socket from a later one of the same name: its inode, and when that was made.
 type Identity = (u64, i64, i64);
 
+/// What a plugin says of itself.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PluginInfo {
+    /// Its type, such as `DRAPlugin`.
+    pub kind: String,
+    /// The name of its driver or resource.
+    pub name: String,
+    /// The socket of its service.
+    pub endpoint: PathBuf,
+    /// The versions of that service.
+    pub versions: Vec<String>,
+}
+
+/// Registers the plugins that are no CSI drivers.
+pub trait PluginHandler: Send + Sync {
+    /// The task is dropped when the plugin's socket goes. An error is reported to the plugin.
+    fn register(&self, plugin: PluginInfo) -> Result<Task, Box<dyn std::error::Error + Send + Sync>>;
+}
+
+enum Registered {
+    Csi(Driver),
+    Other(Task),
+}
+
 #[derive(Clone)]
 pub(crate) struct Driver {
     pub(crate) client: Client,
@@ -67,7 +92,7 @@ impl Context {
     }
 }
 
-pub(crate) async fn run(context: &Arc<Context>) {
+pub(crate) async fn run(context: &Arc<Context>, handler: Option<Arc<dyn PluginHandler>>) {
     let dir = context.config.root_dir.join(layout::REGISTRY);
     let mut watch = DirWatch::new(&dir);
     let (mut plugins, mut serial) = (BTreeMap::<(Identity, PathBuf), Task>::new(), 0);
@@ -88,7 +113,9 @@ pub(crate) async fn run(context: &Arc<Context>) {
             let registrar = Client { name: format!("at {}", socket.1.display()), socket: socket.1.clone() };
             plugins.insert(
                 socket.clone(),
-                Task::spawn(Plugin { context: context.clone(), serial, registrar }.run()),
+                Task::spawn(
+                    Plugin { context: context.clone(), serial, registrar, handler: handler.clone() }.run(),
+                ),
             );
         }
         watch.changed().await;
@@ -110,6 +137,10 @@ fn sockets(dir: &Path, depth: usize) -> Vec<(Identity, PathBuf)> {
     found
 }
 
+fn service_socket<'a>(endpoint: &'a str, registrar: &'a Path) -> &'a Path {
+    if endpoint.is_empty() { registrar } else { Path::new(endpoint.trim_start_matches("unix://")) }
+}
+
 /// The driver that a plugin says it is.
 fn validate(info: pb::PluginInfo, registrar: &Path) -> Result<Client, Error> {
     let pb::PluginInfo { r#type: kind, name, endpoint, supported_versions: versions } = info;
@@ -117,8 +148,7 @@ fn validate(info: pb::PluginInfo, registrar: &Path) -> Result<Client, Error> {
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     let is_1 = |version: &String| version.trim().trim_start_matches('v').split('.').next() == Some("1");
-    let socket =
-        if endpoint.is_empty() { registrar } else { Path::new(endpoint.trim_start_matches("unix://")) };
+    let socket = service_socket(&endpoint, registrar);
     let problem = if kind != "CSIPlugin" {
         format!("plugins of type {kind:?} are not supported, only CSIPlugin")
     } else if !is_name {
@@ -138,6 +168,7 @@ struct Plugin {
     context: Arc<Context>,
     serial: u64,
     registrar: Client,
+    handler: Option<Arc<dyn PluginHandler>>,
 }
 
 impl Drop for Plugin {
@@ -153,7 +184,8 @@ impl Plugin {
             let registered = self.register().await;
             self.end_attempt(registered.is_ok());
             match registered {
-                Ok(driver) => break driver,
+                Ok(Registered::Csi(driver)) => break driver,
+                Ok(Registered::Other(_task)) => return std::future::pending().await,
                 // A registrar that was killed, or a reboot, leaves its socket behind.
                 Err(error @ Error::Call { call: "GetInfo", code: Code::Unavailable, .. }) => {
                     tracing::debug!(%error, "nothing listens on a plugin's socket");
@@ -184,9 +216,24 @@ impl Plugin {
             .send_modify(|drivers| drop(drivers.registered.insert(self.serial, driver.clone())));
     }
 
-    async fn register(&self) -> Result<Driver, Error> {
+    async fn register(&self) -> Result<Registered, Error> {
         let info = self.registrar.plugin_info().await?;
-        let installed = self.install(info).await;
+        let installed = match self.handler.as_ref().filter(|_| info.r#type != "CSIPlugin") {
+            Some(handler) => {
+                let endpoint = service_socket(&info.endpoint, &self.registrar.socket).to_owned();
+                let plugin = PluginInfo {
+                    kind: info.r#type,
+                    name: info.name,
+                    endpoint,
+                    versions: info.supported_versions,
+                };
+                handler
+                    .register(plugin)
+                    .map(Registered::Other)
+                    .map_err(|error| Error::Invalid(error.to_string()))
+            }
+            None => self.install(info).await.map(Registered::Csi),
+        };
         let notified = self.registrar.notify(installed.as_ref().err()).await;
         installed.and_then(|driver| notified.map(|()| driver))
     }

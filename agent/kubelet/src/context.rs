@@ -54,6 +54,7 @@ pub(crate) struct Context {
     pub(crate) former_pod_cidrs: Vec<IpNet>,
     pub(crate) images: Images,
     pub(crate) csi: skiff_csi::Csi,
+    pub(crate) devices: skiff_devices::Devices,
     pub(crate) user_namespaces: UserNamespaces,
     pub(crate) config_maps: ObjectCache<ConfigMap>,
     pub(crate) secrets: ObjectCache<Secret>,

@@ -24,6 +24,7 @@ mod admission;
 mod adoption;
 mod config;
 mod context;
+mod devices;
 mod error;
 mod eviction;
 mod files;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use k8s_openapi::api::{
     admissionregistration, apps, authentication, authorization, autoscaling, batch, certificates,
-    coordination, discovery, networking, node, policy, rbac, storage,
+    coordination, discovery, networking, node, policy, rbac, resource, storage,
 };
 use k8s_openapi::{Metadata, Resource};
 
@@ -192,6 +192,10 @@ objects![
     node::v1::RuntimeClass,
     rbac::v1::ClusterRole,
     rbac::v1::ClusterRoleBinding,
+    resource::v1::DeviceClass,
+    resource::v1::ResourceClaim,
+    resource::v1::ResourceClaimTemplate,
+    resource::v1::ResourceSlice,
     storage::v1::CSIDriver,
     storage::v1::CSINode,
     storage::v1::CSIStorageCapacity,

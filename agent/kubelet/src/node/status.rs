@@ -41,9 +41,12 @@ pub(super) fn fill(
 
     let capacity = status.capacity.get_or_insert_default();
     set(capacity, &context.machine.capacity);
+    let (devices, healthy_devices) = crate::devices::amounts(context);
+    set(capacity, &devices);
     // Extended resources, which others patch into the capacity, are allocatable in whole.
     let mut free = capacity.clone();
     free.extend(context.machine.allocatable.clone());
+    free.extend(healthy_devices);
     let allocatable = status.allocatable.get_or_insert_default();
     allocatable.retain(|name, _| free.contains_key(name));
     set(allocatable, &free);

@@ -6,6 +6,7 @@
 
 mod cleanup;
 mod conditions;
+mod devices;
 mod network;
 mod plan;
 mod pod_cidr;
@@ -120,6 +121,7 @@ struct Worker {
     sources: PodSources,
     volumes: PodVolumes,
     volume_manager: VolumeManager,
+    devices: devices::PodDevices,
     pulls: Pulls,
     start_time: Time,
     /// When the worker began, until the pod is first Running.
@@ -181,6 +183,7 @@ impl Worker {
             first_seen: status.start_time.is_none().then(Instant::now),
             timer: None,
             retry: RETRY,
+            devices: devices::PodDevices::default(),
             has_dir: false,
             is_torn_down: false,
             handler: None,
@@ -295,7 +298,7 @@ impl Worker {
             }
             return false;
         }
-        if !self.prepare(pod, members).await {
+        if !self.prepare(pod, members).await || !self.prepare_devices(pod) {
             return false;
         }
         if lost_sandbox {

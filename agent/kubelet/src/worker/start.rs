@@ -135,13 +135,14 @@ impl Worker {
 
     async fn start(&mut self, pod: &Pod, member: &Member<'_>, batch: &mut Batch) -> Result<(), Blocked> {
         let backoff = self.check_backoff(pod, member)?;
-        let (request, devices, permit) = self.request(pod, member, batch).await?;
+        let (mut request, mut devices, permit) = self.request(pod, member, batch).await?;
+        let cdi_devices = self.add_devices(member.name(), &mut request, &mut devices)?;
         let (context, reference, name) = (self.context.clone(), member.reference(pod), member.name());
         let config = request.config.as_ref();
         let (metadata, log_file) =
             (config.and_then(|c| c.metadata.clone()), config.map(|c| c.log_path.clone()).unwrap_or_default());
         context.metrics.started_containers.with_label_values(&[container_type(member)]).inc();
-        let id = match context.cri.create_container_with_devices(request, devices).await {
+        let id = match context.cri.create_container_with_cdi_devices(request, devices, cdi_devices).await {
             Ok(id) => id,
             Err(error) => return Err(self.runtime_refused(pod, member, "CreateContainerError", &error)),
         };

@@ -106,6 +106,7 @@ impl Worker {
         status.init_container_statuses = of(&[Role::Init, Role::Sidecar]);
         status.container_statuses = of(&[Role::Regular]);
         status.ephemeral_container_statuses = of(&[Role::Ephemeral]);
+        self.report_device_health(pod, &mut status, state.status.as_deref());
         // As upstream lists them.
         for list in [&mut status.container_statuses, &mut status.ephemeral_container_statuses] {
             list.iter_mut().for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));

@@ -139,6 +139,9 @@ impl Worker {
                 self.failed("stop the pod's sandbox", &error);
                 return ControlFlow::Continue(());
             }
+            if !self.release_devices() {
+                return ControlFlow::Continue(());
+            }
             self.sources.clear();
             self.report_end(state, members);
         }
