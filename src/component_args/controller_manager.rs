@@ -2,9 +2,10 @@
 
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_controllers::{Component, HpaConfig, NodeLifecycleConfig};
+use skiff_controllers::{Component, HpaConfig, NodeLifecycleConfig, SchedulerConfig};
 use skiff_kube::controller::RateLimit;
 use skiff_kube::leaderelection::LeaderElectionConfig;
 
@@ -28,6 +29,7 @@ pub(crate) struct ControllerManagerArgs {
     elections: Vec<(Component, LeaderElectionConfig)>,
     pub(crate) ports: Vec<SecureServing>,
     pub(crate) rate_limit: RateLimit,
+    pub(crate) scheduler: Arc<SchedulerConfig>,
     /// For the only IP family.
     pub(crate) node_cidr_mask_size: Option<u8>,
     pub(crate) node_cidr_mask_size_ipv4: Option<u8>,
@@ -60,7 +62,16 @@ impl ControllerManagerArgs {
         })?;
         let scheduler =
             leader_election::read(Component::Scheduler, &schedulers, warnings, |arg, warnings| {
-                SCHEDULER.ignore(arg, warnings)
+                if arg.name != "config" || arg.value.is_empty() || settings.bool("disable-scheduler") {
+                    return SCHEDULER.ignore(arg, warnings);
+                }
+                let read = SchedulerConfig::read(arg.value.as_ref());
+                let (config, ignored) = read.map_err(|error| arg.invalid(error))?;
+                for field in ignored {
+                    warnings.push(format!("--{} config: {field} has no effect", arg.flag));
+                }
+                args.scheduler = Arc::new(config);
+                Ok(())
             })?;
         args.elections = vec![(Component::Controllers, controllers), (Component::Scheduler, scheduler)];
         Ok(args)

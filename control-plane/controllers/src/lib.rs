@@ -24,6 +24,7 @@ mod nodelifecycle;
 mod podautoscaler;
 mod podgc;
 mod replicaset;
+mod resourceclaim;
 mod resourcequota;
 mod statefulset;
 mod storage_protection;
@@ -32,6 +33,7 @@ mod validatingadmissionpolicystatus;
 mod volume;
 
 pub use skiff_addons::AddOns;
+pub use skiff_scheduler::Config as SchedulerConfig;
 
 pub use certificates::{Authority, Signer};
 

@@ -28,7 +28,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Starts the controllers of one module.
 type Start = fn(&mut ControllerContext) -> Result<(), Error>;
 
-const CONTROLLERS: [Start; 20] = [
+const CONTROLLERS: [Start; 21] = [
     crate::bootstrap::start,
     crate::certificates::start,
     crate::clusterroleaggregation::start,
@@ -44,6 +44,7 @@ const CONTROLLERS: [Start; 20] = [
     crate::podautoscaler::start,
     crate::podgc::start,
     crate::replicaset::start,
+    crate::resourceclaim::start,
     crate::resourcequota::start,
     crate::statefulset::start,
     crate::storage_protection::start,
@@ -83,6 +84,7 @@ pub(crate) struct Options {
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
     pub(crate) rate_limit: RateLimit,
+    scheduler: Arc<skiff_scheduler::Config>,
 }
 
 /// What a controller is started with. Its tasks end when the lease is lost.
@@ -145,6 +147,7 @@ impl Manager {
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
             rate_limit: RateLimit::default(),
+            scheduler: Arc::default(),
         };
         Ok(Manager { component, client, elector, options })
     }
@@ -214,6 +217,13 @@ impl Manager {
         self
     }
 
+    /// Configures the scheduler.
+    #[must_use]
+    pub fn with_scheduler_config(mut self, config: Arc<skiff_scheduler::Config>) -> Manager {
+        self.options.scheduler = config;
+        self
+    }
+
     /// Limits the writes of each controller.
     #[must_use]
     pub fn with_rate_limit(mut self, limit: RateLimit) -> Manager {
@@ -257,7 +267,8 @@ impl Manager {
         match self.component {
             Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
             Component::Scheduler => {
-                context.spawn_task(skiff_scheduler::run(self.client.clone(), context.recorder.clone()));
+                let (recorder, config) = (context.recorder.clone(), self.options.scheduler.clone());
+                context.spawn_task(skiff_scheduler::run_with_config(self.client.clone(), recorder, config));
             }
         }
         Ok(context.tasks)

@@ -7,6 +7,7 @@ use skiff_kube::core::Node;
 use skiff_kube::{Cached, Error};
 
 use crate::framework::{NodeInfo, PodInfo};
+use crate::plugins::dynamicresources::DeviceCache;
 use crate::storage::StorageCache;
 
 /// The scheduler's view of the cluster.
@@ -18,6 +19,7 @@ pub(crate) struct Cache {
     /// The UIDs of the pods with inter-pod affinity or anti-affinity.
     pods_with_affinity: HashSet<String>,
     pub(crate) storage: StorageCache,
+    pub(crate) devices: DeviceCache,
 }
 
 impl Cache {

@@ -12,13 +12,24 @@ use tokio::time::Instant;
 use crate::framework::PodInfo;
 use crate::metrics;
 
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// After this long an unschedulable pod is retried even without an event.
 const MAX_UNSCHEDULABLE: Duration = Duration::from_secs(300);
 
 /// Priority, then order of arrival. Upstream: the PrioritySort plugin.
 type Position = (Reverse<i32>, u64);
+
+/// The delay after a pod's first failed attempt, and up to which it doubles.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PodBackoff {
+    pub(crate) initial: Duration,
+    pub(crate) max: Duration,
+}
+
+impl Default for PodBackoff {
+    fn default() -> Self {
+        PodBackoff { initial: Duration::from_secs(1), max: Duration::from_secs(10) }
+    }
+}
 
 /// A pending pod. Upstream: `QueuedPodInfo`.
 #[derive(Debug, Clone)]
@@ -26,6 +37,16 @@ pub(crate) struct QueuedPod {
     pub(crate) pod: Arc<PodInfo>,
     /// Its failed scheduling attempts.
     attempts: u32,
+    first_attempt: Option<Instant>,
+}
+
+impl QueuedPod {
+    pub(crate) fn record_bound(&self) {
+        metrics::bound(
+            self.attempts.saturating_add(1),
+            self.first_attempt.map(|at| at.elapsed()).unwrap_or_default(),
+        );
+    }
 }
 
 #[derive(Debug)]
@@ -54,13 +75,18 @@ pub(crate) struct SchedulingQueue {
     /// When each unschedulable pod becomes active.
     timers: BTreeSet<(Instant, String)>,
     sequence: u64,
+    backoff: PodBackoff,
 }
 
 impl SchedulingQueue {
+    pub(crate) fn new(backoff: PodBackoff) -> Self {
+        SchedulingQueue { backoff, ..Self::default() }
+    }
+
     /// Adds a pod that is new or has changed.
     pub(crate) fn add(&mut self, pod: Arc<PodInfo>) {
         self.remove(&pod.uid);
-        self.activate(QueuedPod { pod, attempts: 0 });
+        self.activate(QueuedPod { pod, attempts: 0, first_attempt: None });
     }
 
     fn activate(&mut self, queued: QueuedPod) {
@@ -81,7 +107,8 @@ impl SchedulingQueue {
 
     /// Takes the next active pod.
     pub(crate) fn pop(&mut self) -> Option<QueuedPod> {
-        let (_, queued) = self.active.pop_first()?;
+        let (_, mut queued) = self.active.pop_first()?;
+        queued.first_attempt.get_or_insert_with(Instant::now);
         self.positions.remove(&queued.pod.uid);
         Some(queued)
     }
@@ -91,7 +118,7 @@ impl SchedulingQueue {
         self.remove(&queued.pod.uid);
         let backoff = match nominated {
             true => Duration::ZERO,
-            false => INITIAL_BACKOFF.saturating_mul(1 << queued.attempts.min(10)).min(MAX_BACKOFF),
+            false => self.backoff.initial.saturating_mul(1 << queued.attempts.min(30)).min(self.backoff.max),
         };
         queued.attempts = queued.attempts.saturating_add(1);
         let entry = Unschedulable { queued, backoff_ends: now + backoff, requeued: false };

@@ -172,7 +172,7 @@ impl<'a> Run<'_, 'a> {
         self.budget.pay(index.weight())?;
         let key = index.key().ok_or_else(Fault::no_overload)?;
         if of.type_name() == "map" {
-            return Ok(of.get(&key));
+            return Ok(of.get(&key).or_else(|| self.scope.default_in(of)));
         }
         let Key::Number(at) = key else { return Err(Fault::no_overload()) };
         let Ok(at) = usize::try_from(at) else { return Ok(None) };

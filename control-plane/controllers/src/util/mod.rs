@@ -3,6 +3,7 @@
 pub(crate) mod allowance;
 pub(crate) mod controller_ref;
 pub(crate) mod hash;
+pub(crate) mod index;
 pub(crate) mod int_or_percent;
 pub(crate) mod pod;
 pub(crate) mod pod_control;

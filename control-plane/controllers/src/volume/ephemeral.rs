@@ -9,10 +9,10 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership, pod, storage};
 
 use super::MAX_CLAIM_TEMPLATES;
-use super::index::Index;
 use super::pod_claims::{self, PodClaims};
 use crate::manager::ControllerContext;
 use crate::util::allowance::Allowance;
+use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims) = (context.lister()?, context.lister()?);

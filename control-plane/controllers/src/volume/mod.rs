@@ -5,7 +5,6 @@
 mod attachdetach;
 mod ephemeral;
 mod expand;
-mod index;
 mod persistentvolume;
 pub(crate) mod pod_claims;
 

@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use skiff_kube::core::{PersistentVolumeClaim, Pod};
 use skiff_kube::{Cached, Object, ObjectKey, WatchEvent, pod, storage};
 
-use super::index::Index;
+use crate::util::index::Index;
 use crate::util::mentions;
 
 /// The fields of a pod that say which claims it uses.

@@ -7,6 +7,7 @@ mod bounds;
 mod cluster;
 mod daemons;
 mod deployments;
+mod devices;
 mod disruption;
 mod failover;
 mod garbage;

@@ -14,6 +14,8 @@ static NODE_ENTRIES: Limit = Limit(10_000, "terms, requirements and values in it
 pub(super) static TOLERATIONS: Limit = Limit(1000, "tolerations");
 pub(super) static RESOURCES: Limit = Limit(100, "resource names");
 pub(super) static CLAIMS: Limit = Limit(512, "persistent volume claims");
+pub(super) static RESOURCE_CLAIMS: Limit =
+    Limit(skiff_kube::resourceclaim::MAX_POD_CLAIMS, "resource claims");
 
 impl Limit {
     pub(super) fn check(&'static self, count: usize) -> Result<(), &'static Limit> {

@@ -6,15 +6,18 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use skiff_kube::core::{
     Affinity, ContainerPort, NodeAffinity, ObjectReference, PersistentVolumeClaimVolumeSource, Pod,
-    PodSchedulingGate, ResourceRequirements, Toleration, TopologySpreadConstraint,
+    PodResourceClaim, PodResourceClaimStatus, PodSchedulingGate, ResourceRequirements, Toleration,
+    TopologySpreadConstraint,
 };
 use skiff_kube::meta::Time;
+use skiff_kube::resourceclaim::ClaimName;
 use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
-use skiff_kube::{Cached, Error, ObjectKey, ResourceList};
+use skiff_kube::{Cached, Error, ObjectKey, ResourceList, quantity};
 
 use super::Resources;
 use super::limits::{self, Limit};
 use crate::SCHEDULER_NAME;
+use crate::plugins::dynamicresources::ExtendedRequest;
 use crate::plugins::interpodaffinity::AffinityTerms;
 use crate::plugins::nodeports::HostPort;
 use crate::plugins::volumebinding::PodClaim;
@@ -32,8 +35,8 @@ pub(crate) struct PodInfo {
     pub(crate) started: i64,
     /// Empty until it is bound.
     pub(crate) node_name: String,
-    /// Whether its `schedulerName` names this scheduler.
-    pub(crate) uses_default_scheduler: bool,
+    /// Its `schedulerName`, unless that is the default.
+    scheduler_name: Option<Box<str>>,
     /// Whether it has `schedulingGates`.
     pub(crate) is_gated: bool,
     /// Whether it has a deletionTimestamp.
@@ -56,6 +59,8 @@ pub(crate) struct PodInfo {
     pub(crate) terms: AffinityTerms,
     pub(crate) spread_constraints: Vec<podtopologyspread::Constraint>,
     pub(crate) claims: Box<[PodClaim]>,
+    pub(crate) resource_claims: Box<[ClaimName]>,
+    pub(crate) extended_requests: Box<[ExtendedRequest]>,
     /// A limit that keeps it from being scheduled. If it is bound all the same, it holds its resources and ports.
     pub(crate) exceeded: Option<&'static Limit>,
 }
@@ -88,6 +93,7 @@ struct Spec {
     overhead: Option<ResourceList>,
     preemption_policy: Option<String>,
     priority: Option<i32>,
+    resource_claims: Option<Vec<PodResourceClaim>>,
     resources: Option<ResourceRequirements>,
     scheduler_name: Option<String>,
     scheduling_gates: Option<Vec<PodSchedulingGate>>,
@@ -122,6 +128,7 @@ struct Status {
     init_container_statuses: Option<Vec<ContainerStatus>>,
     conditions: Option<Vec<Condition>>,
     nominated_node_name: Option<String>,
+    resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
     start_time: Option<Time>,
 }
 
@@ -196,6 +203,24 @@ impl Container {
     }
 }
 
+fn extended_requests(init_containers: &[Container], containers: &[Container]) -> Box<[ExtendedRequest]> {
+    let mut all = Vec::new();
+    for (index, container) in init_containers.iter().chain(containers).enumerate() {
+        let requests = container.resources.iter().flat_map(|resources| resources.requests.iter().flatten());
+        for (position, (resource, amount)) in requests.enumerate().filter(|(_, (name, _))| name.contains('/'))
+        {
+            all.push(ExtendedRequest {
+                container: container.name.clone().unwrap_or_default(),
+                resource: resource.clone(),
+                count: quantity::value(amount),
+                name: format!("container-{index}-request-{position}"),
+                is_init: index < init_containers.len() && !container.is_sidecar(),
+            });
+        }
+    }
+    all.into()
+}
+
 impl PodInfo {
     pub(crate) fn new(pod: &Cached<Pod>) -> Result<PodInfo, Error> {
         let Fields { metadata, spec, status } = pod.project()?;
@@ -217,7 +242,10 @@ impl PodInfo {
         let Affinity { node_affinity, pod_affinity, pod_anti_affinity } = affinity;
         let claims: Box<[_]> =
             spec.volumes.into_iter().flatten().filter_map(|volume| volume.claim(pod)).collect();
+        let statuses = status.resource_claim_statuses.unwrap_or_default();
+        let resource_claims = spec.resource_claims.unwrap_or_default();
         let within_limits = placement
+            .and(limits::RESOURCE_CLAIMS.check(resource_claims.len()))
             .and(limits::TOLERATIONS.check(limits::len(&spec.tolerations)))
             .and(limits::RESOURCES.check(requests.names()))
             .and(limits::CLAIMS.check(claims.len()));
@@ -230,7 +258,13 @@ impl PodInfo {
             is_terminating: pod.is_deleting(),
             nominated_node: status.nominated_node_name.filter(|name| !name.is_empty()),
             node_name: spec.node_name.unwrap_or_default(),
-            uses_default_scheduler: spec.scheduler_name.is_none_or(|name| name == SCHEDULER_NAME),
+            scheduler_name: spec.scheduler_name.filter(|name| name != SCHEDULER_NAME).map(Box::from),
+            resource_claims: resource_claims
+                .iter()
+                .filter(|_| within_limits.is_ok())
+                .map(|claim| ClaimName::new(claim, &statuses))
+                .collect(),
+            extended_requests: extended_requests(&init_containers, &containers),
             is_gated: spec.scheduling_gates.is_some_and(|gates| !gates.is_empty()),
             priority: spec.priority.unwrap_or(0),
             may_preempt: spec.preemption_policy.as_deref() != Some("Never"),
@@ -262,6 +296,14 @@ impl PodInfo {
             claims,
             labels,
         })
+    }
+
+    pub(crate) fn scheduler_name(&self) -> &str {
+        self.scheduler_name.as_deref().unwrap_or(SCHEDULER_NAME)
+    }
+
+    pub(crate) fn may_need_devices(&self) -> bool {
+        !self.resource_claims.is_empty() || !self.extended_requests.is_empty()
     }
 
     /// A reference for events; `cached` supplies the resourceVersion.

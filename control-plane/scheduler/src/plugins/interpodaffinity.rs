@@ -11,10 +11,8 @@ use skiff_kube::labels::Selector;
 
 use super::{DomainCounts, merge_match_label_keys};
 use crate::cache::Cache;
+use crate::config::Profile;
 use crate::framework::{FilterResult, NodeInfo, PodChanges, PodInfo, Rejection, normalize};
-
-/// What the required affinity of an existing pod weighs in scores. Upstream: `hardPodAffinityWeight`.
-const HARD_AFFINITY_WEIGHT: i64 = 1;
 
 /// Looks up a namespace by its name.
 pub(crate) type NamespaceLister<'a> = &'a dyn Fn(&str) -> Option<Cached<Namespace>>;
@@ -219,7 +217,11 @@ pub(crate) fn scores(
     cache: &Cache,
     namespaces: NamespaceLister<'_>,
     feasible: &[&NodeInfo],
+    profile: &Profile,
 ) -> Vec<i64> {
+    if profile.ignores_existing_preferences && pod.terms.preferred.is_empty() {
+        return vec![0; feasible.len()];
+    }
     let mut weights = TopologyCounts::new();
     for (weight, term) in &pod.terms.preferred {
         for node in cache.nodes() {
@@ -227,7 +229,7 @@ pub(crate) fn scores(
         }
     }
     for (other, node) in cache.pods_with_affinity() {
-        let required = other.terms.affinity.iter().map(|term| (HARD_AFFINITY_WEIGHT, term));
+        let required = other.terms.affinity.iter().map(|term| (profile.hard_pod_affinity_weight, term));
         let terms = required.chain(other.terms.preferred.iter().map(|(weight, term)| (*weight, term)));
         terms
             .filter(|(_, term)| term.matches(pod, namespaces))

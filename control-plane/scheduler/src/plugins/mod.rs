@@ -1,7 +1,8 @@
-//! The default plugins: each has a `filter`, a `score` or both. `algorithm` has their order and weights.
+//! The default plugins: each has a `filter`, a `score` or both. `algorithm` has their order, `config` their weights.
 //!
 //! Upstream: `pkg/scheduler/framework/plugins`.
 
+pub(crate) mod dynamicresources;
 pub(crate) mod imagelocality;
 pub(crate) mod interpodaffinity;
 pub(crate) mod nodeaffinity;

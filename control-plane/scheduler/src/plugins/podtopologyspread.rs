@@ -27,6 +27,8 @@ pub(crate) struct Constraint {
     min_domains: i64,
     /// `None` selects no pod.
     selector: Option<Selector>,
+    /// Of a profile's default constraint, which selects the pods of this controller.
+    controller: Option<Box<str>>,
     /// `nodeAffinityPolicy: Honor`.
     honors_node_affinity: bool,
     /// `nodeTaintsPolicy: Honor`.
@@ -40,6 +42,7 @@ impl Constraint {
         merge_match_label_keys(&mut selector, constraint.match_label_keys, labels);
         Constraint {
             topology_key: constraint.topology_key,
+            controller: None,
             max_skew: constraint.max_skew.max(1).into(),
             required: constraint.when_unsatisfiable != "ScheduleAnyway",
             min_domains: constraint.min_domains.unwrap_or(1).into(),
@@ -51,6 +54,7 @@ impl Constraint {
 
     fn selects(&self, pod: &PodInfo) -> bool {
         self.selector.as_ref().is_some_and(|selector| selector.matches_set(Some(&pod.labels)))
+            || (self.controller.is_some() && self.controller == pod.controller)
     }
 
     /// Whether another pod counts for the constraint of `pod`. With an empty selector none does.
@@ -58,7 +62,7 @@ impl Constraint {
         other.key.namespace == pod.key.namespace
             && !other.is_terminating
             && self.selects(other)
-            && self.selector.as_ref().is_some_and(|selector| !selector.is_empty())
+            && self.selector.as_ref().is_none_or(|selector| !selector.is_empty())
     }
 
     /// The matching pods in each domain. A node counts if it has the keys of all constraints of this kind, and the
@@ -74,6 +78,17 @@ impl Constraint {
             }
         }
         counts
+    }
+}
+
+/// Gives a pending pod without constraints those of its profile, if it has a controller.
+pub(crate) fn apply_defaults(pod: &mut PodInfo, defaults: &[TopologySpreadConstraint]) {
+    if pod.spread_constraints.is_empty() && pod.controller.is_some() && pod.node_name.is_empty() {
+        let constraints = defaults.iter().map(|default| Constraint {
+            controller: pod.controller.clone(),
+            ..Constraint::new(default.clone(), &pod.labels)
+        });
+        pod.spread_constraints = constraints.collect();
     }
 }
 

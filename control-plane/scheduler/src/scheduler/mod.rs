@@ -2,6 +2,8 @@
 //!
 //! Upstream: `scheduler.go`, `eventhandlers.go` and `schedule_one.go` in `pkg/scheduler`.
 
+mod devices;
+mod extenders;
 mod postfilter;
 mod volumes;
 
@@ -13,19 +15,24 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use skiff_kube::api::policy::v1::PodDisruptionBudget;
-use skiff_kube::core::{Namespace, Node, Pod};
+use skiff_kube::core::{Namespace, Node, Pod, PodResourceClaimStatus};
 use skiff_kube::events::Recorder;
 use skiff_kube::recovery::{recover, recover_sync};
 use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
+use self::devices::ClaimsWritten;
 use self::volumes::WaitingPods;
-use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
+use crate::algorithm::{Cycle, FitError, Preemption, feasible_nodes, schedule_pod};
 use crate::bind::PodWriter;
 use crate::cache::Cache;
+use crate::config::{Config, Plugin, Profile};
+use crate::extender::{ExtenderError, Verdicts};
 use crate::framework::PodInfo;
 use crate::metrics;
 use crate::nominator::{Nomination, Nominator};
+use crate::plugins::dynamicresources::{ClaimWriter, DeviceError};
+use crate::plugins::podtopologyspread;
 use crate::plugins::volumebinding::{ClaimError, PodVolumes, VolumeWriter};
 use crate::queue::{QueuedPod, SchedulingQueue};
 
@@ -42,6 +49,12 @@ struct Failure {
 enum Outcome {
     Done,
     Failed(Failure),
+    /// A failure that is yet to be reported in the pod's status.
+    Error(QueuedPod, String),
+    Extended(QueuedPod, Result<Verdicts, ExtenderError>),
+    ClaimsWritten(ClaimsWritten),
+    /// With the pod's node.
+    DevicesAttached(QueuedPod, String, Result<(), DeviceError>),
     /// PreFilter's rejection of a pod is reported.
     RejectionReported(Arc<PodInfo>, ClaimError),
     /// The writes of a pod's PreBind have returned.
@@ -53,41 +66,53 @@ enum Outcome {
 }
 
 struct Scheduler {
+    config: Arc<Config>,
     pods: Lister<Pod>,
     budgets: Lister<PodDisruptionBudget>,
     namespaces: Lister<Namespace>,
     writer: PodWriter,
     volume_writer: VolumeWriter,
+    claim_writer: ClaimWriter,
     waiting: WaitingPods,
     cache: Cache,
     queue: SchedulingQueue,
     nominator: Nominator,
     next_start_node: usize,
     writes: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    /// For extenders and devices. They do not count against [`MAX_WRITES`].
+    waits: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    awaits_extenders: bool,
 }
 
 /// Schedules pods until a watch fails.
 pub(crate) async fn list_and_watch(
     client: &Arc<dyn Loopback>,
     recorder: &Recorder,
+    config: &Arc<Config>,
 ) -> Result<Infallible, Error> {
     let (nodes, pods) = (Lister::<Node>::new(client)?, Lister::<Pod>::new(client)?);
+    let writer = PodWriter { client: client.clone(), recorder: recorder.clone(), pods: pods.clone() };
     let mut scheduler = Scheduler {
+        config: config.clone(),
         pods: pods.clone(),
         budgets: Lister::new(client)?,
         namespaces: Lister::new(client)?,
-        writer: PodWriter { client: client.clone(), recorder: recorder.clone(), pods: pods.clone() },
+        claim_writer: ClaimWriter { pods: writer.clone(), claims: Lister::new(client)? },
+        writer,
         volume_writer: VolumeWriter::new(client, recorder)?,
         waiting: WaitingPods::default(),
         cache: Cache::default(),
-        queue: SchedulingQueue::default(),
+        queue: SchedulingQueue::new(config.backoff),
         nominator: Nominator::default(),
         next_start_node: 0,
         writes: FuturesUnordered::new(),
+        waits: FuturesUnordered::new(),
+        awaits_extenders: false,
     };
     scheduler.budgets.wait_for_sync().await?;
     scheduler.namespaces.wait_for_sync().await?;
     let mut storage_events = scheduler.cache.storage.list_and_watch(client).await?;
+    let mut device_events = scheduler.cache.devices.list_and_watch(client).await?;
     let (listed, revision) = nodes.snapshot().await?;
     let mut node_events = nodes.events_after(revision);
     listed.into_iter().for_each(|node| scheduler.on_node_event(&WatchEvent::added(node, revision)));
@@ -100,10 +125,10 @@ pub(crate) async fn list_and_watch(
             scheduler.check_prebinds();
         }
         scheduler.queue.flush(now);
-        if scheduler.writes.len() < MAX_WRITES
+        if scheduler.can_schedule()
             && let Some(queued) = scheduler.queue.pop()
             && let Err(error) = recover_sync(|| {
-                scheduler.schedule_one(queued.clone());
+                scheduler.schedule_one(queued.clone(), None);
                 Ok::<_, Error>(())
             })
         {
@@ -111,12 +136,14 @@ pub(crate) async fn list_and_watch(
             scheduler.on_failure(Failure { queued, retry: true });
         }
         scheduler.queue.update_metrics();
-        let has_work = scheduler.writes.len() < MAX_WRITES && scheduler.queue.has_active();
+        let has_work = scheduler.can_schedule() && scheduler.queue.has_active();
         let deadline = scheduler.queue.next_deadline().into_iter().chain(scheduler.waiting.deadline).min();
         tokio::select! {
             Some(events) = pod_events.next() => events?.iter().for_each(|event| scheduler.on_pod_event(event)),
             Some(events) = node_events.next() => events?.iter().for_each(|event| scheduler.on_node_event(event)),
             Some(events) = storage_events.next() => scheduler.on_storage_events(events?),
+            Some(events) = device_events.next() => scheduler.on_device_events(events?),
+            Some(outcome) = scheduler.waits.next(), if !scheduler.waits.is_empty() => scheduler.on_outcome(outcome),
             Some(outcome) = scheduler.writes.next(), if !scheduler.writes.is_empty() => scheduler.on_outcome(outcome),
             () = tokio::task::yield_now(), if has_work => {}
             () = tokio::time::sleep_until(deadline.unwrap_or(now)), if deadline.is_some() && !has_work => {}
@@ -125,6 +152,19 @@ pub(crate) async fn list_and_watch(
 }
 
 impl Scheduler {
+    fn can_schedule(&self) -> bool {
+        self.writes.len() < MAX_WRITES && !self.awaits_extenders
+    }
+
+    fn pod_info(&self, cached: &Cached<Pod>) -> Result<PodInfo, Error> {
+        let mut pod = PodInfo::new(cached)?;
+        let profile = self.config.profiles.get(pod.scheduler_name());
+        if let Some(defaults) = profile.and_then(|profile| profile.default_constraints.as_ref()) {
+            podtopologyspread::apply_defaults(&mut pod, defaults);
+        }
+        Ok(pod)
+    }
+
     fn on_node_event(&mut self, event: &WatchEvent<Node>) {
         match (&event.old, &event.new) {
             (_, Some(node)) => match recover_sync(|| self.cache.update_node(node)) {
@@ -158,14 +198,15 @@ impl Scheduler {
             }
             return Ok(());
         };
-        let pod = Arc::new(PodInfo::new(cached)?);
+        let pod = Arc::new(self.pod_info(cached)?);
+        let has_profile = self.config.profiles.contains_key(pod.scheduler_name());
         let is_bound = !pod.node_name.is_empty();
-        if self.pods.is_terminal(cached) || !is_bound && (!pod.uses_default_scheduler || cached.is_deleting())
-        {
+        if self.pods.is_terminal(cached) || !is_bound && (!has_profile || cached.is_deleting()) {
             self.forget_pod(&pod.uid);
         } else if is_bound {
             self.queue.remove(&pod.uid);
             self.stop_waiting(&pod.uid);
+            self.cache.devices.unreserve(&pod.uid);
             self.end_nomination(&pod.uid, &pod.node_name);
             let before = self.cache.pod(&pod.uid).map(|(old, _)| old);
             // Other labels or requests may make room for any pod.
@@ -205,6 +246,7 @@ impl Scheduler {
     fn forget_pod(&mut self, uid: &str) {
         self.queue.remove(uid);
         self.stop_waiting(uid);
+        self.cache.devices.unreserve(uid);
         let was_nominated = self.nominator.remove(uid);
         if self.cache.remove_pod(uid) || was_nominated {
             self.queue.requeue(|_| true);
@@ -214,6 +256,10 @@ impl Scheduler {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Done => {}
+            Outcome::Error(queued, message) => self.fail(queued, message),
+            Outcome::Extended(queued, result) => self.on_extended(queued, result),
+            Outcome::ClaimsWritten(written) => self.on_claims_written(written),
+            Outcome::DevicesAttached(queued, node, result) => self.on_devices_attached(queued, node, result),
             Outcome::Failed(failure) => self.on_failure(failure),
             Outcome::RejectionReported(pod, error) => self.on_rejection_reported(pod, error),
             Outcome::VolumesWritten { uid, attempt, result } => {
@@ -236,22 +282,64 @@ impl Scheduler {
         }
     }
 
-    fn schedule_one(&mut self, queued: QueuedPod) {
+    /// Reports an error in a pod's status, and retries the pod.
+    fn fail(&mut self, queued: QueuedPod, message: String) {
+        let cached = self.pods.get(&queued.pod.key).filter(|pod| self.pods.node_name(pod).is_empty());
+        if let Some(cached) = cached.filter(|pod| pod.uid().is_ok_and(|uid| uid == queued.pod.uid)) {
+            let (writer, pod) = (self.writer.clone(), queued.pod.clone());
+            let report =
+                async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
+            self.spawn_report(report, Outcome::Done);
+        }
+        self.on_failure(Failure { queued, retry: true });
+    }
+
+    /// `verdicts` is `None` until the extenders have been called.
+    fn schedule_one(&mut self, queued: QueuedPod, verdicts: Option<&Verdicts>) {
+        let (config, pod) = (self.config.clone(), queued.pod.clone());
+        let Some(profile) = config.profiles.get(pod.scheduler_name()) else { return };
         if let Some(limit) = queued.pod.exceeded {
             return self.reject(queued, limit.to_string());
         }
         let began = Instant::now();
         self.waiting.rejected.remove(&queued.pod.uid);
         let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
-        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
-        let result = schedule_pod(&cycle, &mut self.next_start_node);
-        metrics::attempted(result.is_ok(), began.elapsed());
+        let mut cycle = Cycle::new(&pod, &self.cache, &self.nominator, &namespaces, profile);
+        cycle.verdicts = verdicts;
+        let result =
+            if verdicts.is_none() && config.extenders.iter().any(|extender| extender.is_interested(&pod)) {
+                match feasible_nodes(&cycle, &mut self.next_start_node) {
+                    Ok(nodes) => {
+                        let nodes = nodes.iter().filter_map(|node| node.node.clone()).collect();
+                        drop(cycle);
+                        return self.call_extenders(queued, nodes);
+                    }
+                    Err(error) => Err(error),
+                }
+            } else {
+                schedule_pod(&cycle, &mut self.next_start_node)
+            };
+        metrics::attempted_by(pod.scheduler_name(), result.is_ok(), began.elapsed());
         match result {
             Ok(node) => {
-                let volumes = cycle.pod_volumes(&node);
+                let (volumes, plans) = (cycle.pod_volumes(&node), cycle.claim_plans(&node));
+                drop(cycle);
+                self.cache.devices.reserve(&pod.uid, plans);
                 self.assume_and_bind(queued, node, volumes);
             }
-            Err(error) => self.handle_unschedulable(queued, &error),
+            Err(error) => {
+                let claim = cycle.claim_to_deallocate();
+                drop(cycle);
+                let preempts = claim.is_none() && profile.post_filters(Plugin::DefaultPreemption);
+                self.handle_unschedulable(queued, &error, preempts.then_some(profile));
+                // No event says that an extender has changed its mind, or that a deallocation has failed.
+                if verdicts.is_some() || claim.is_some() {
+                    self.queue.requeue(|other| other.uid == pod.uid);
+                }
+                if let Some(claim) = claim {
+                    self.deallocate(pod, claim);
+                }
+            }
         }
     }
 
@@ -265,25 +353,51 @@ impl Scheduler {
     }
 
     fn bind(&mut self, queued: QueuedPod, node: String) {
-        let writer = self.writer.clone();
+        if let Some(plans) = self.cache.devices.start_writing(&queued.pod.uid) {
+            return self.write_claims(queued, node, plans);
+        }
+        let (writer, config) = (self.writer.clone(), self.config.clone());
         let bind = async move {
-            let Err(error) = recover(writer.bind(&queued.pod, &node)).await else { return Outcome::Done };
+            let binder = config
+                .extenders
+                .iter()
+                .find(|extender| !extender.spec.bind_verb.is_empty() && extender.is_interested(&queued.pod));
+            let result = match binder {
+                Some(extender) => {
+                    let bound = extender.bind(&queued.pod, &node).await;
+                    if let Err(error) = bound {
+                        return Outcome::Error(queued, error.to_string());
+                    }
+                    Ok(())
+                }
+                None => recover(writer.bind(&queued.pod, &node)).await,
+            };
+            let Err(error) = result else {
+                writer.report_scheduled(&queued.pod, &node);
+                queued.record_bound();
+                return Outcome::Done;
+            };
             tracing::debug!(pod = %queued.pod.key, %error, "failed to bind pod");
             Outcome::Failed(Failure { queued, retry: !(error.is_not_found() || error.is_conflict()) })
         };
         self.writes.push(bind.boxed());
     }
 
-    /// Preempts for a pod if that helps, and reports why it is unschedulable.
-    fn handle_unschedulable(&mut self, queued: QueuedPod, error: &FitError) {
+    /// Reports why a pod is unschedulable. With a profile, it preempts if that helps.
+    fn handle_unschedulable(&mut self, queued: QueuedPod, error: &FitError, profile: Option<&Profile>) {
         let pod = queued.pod.clone();
         let Some(cached) = self.pods.get(&pod.key) else { return };
-        let preemption = if !pod.may_preempt {
-            Preemption::Never
-        } else if self.awaits_victims(&pod, &error.resolvable) {
-            Preemption::AwaitsVictims
-        } else {
-            self.preempt(&queued, &error.resolvable)
+        let preemption = match profile {
+            None => Preemption::Skipped,
+            Some(_) if !pod.may_preempt => Preemption::Never,
+            Some(_) if self.awaits_victims(&pod, &error.resolvable) => Preemption::AwaitsVictims,
+            Some(profile) => {
+                let preemption = self.preempt(&queued, &error.resolvable, profile);
+                metrics::preempted(
+                    self.nominator.get(&pod.uid).map_or(0, |nomination| nomination.victims.len()),
+                );
+                preemption
+            }
         };
         let message = error.message(preemption);
         let node = self.nominator.get(&pod.uid).map(|nomination| nomination.node.clone());
@@ -313,11 +427,17 @@ impl Scheduler {
     }
 }
 
-/// Whether an event has changed a pod's spec, labels or UID, rather than its status or annotations.
+/// Whether an event has changed a pod's spec, labels, UID or generated claims.
 fn is_pod_updated(event: &WatchEvent<Pod>) -> bool {
     #[derive(Deserialize, PartialEq)]
     struct Partial {
         metadata: Metadata,
+        status: Option<Status>,
+    }
+    #[derive(Deserialize, PartialEq)]
+    #[serde(rename_all = "camelCase")]
+    struct Status {
+        resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
     }
     #[derive(Deserialize, PartialEq)]
     struct Metadata {

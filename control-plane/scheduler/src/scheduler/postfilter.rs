@@ -10,6 +10,7 @@ use skiff_kube::recovery::recover;
 
 use super::{Failure, Outcome, Scheduler};
 use crate::algorithm::{Cycle, Preemption};
+use crate::config::Profile;
 use crate::framework::PodInfo;
 use crate::nominator::Nomination;
 use crate::preemption::{self, Budget, PreemptionCandidate};
@@ -30,7 +31,7 @@ impl Scheduler {
     }
 
     /// Ends a pod's nomination, and looks for victims on `nodes`.
-    pub(super) fn preempt(&mut self, queued: &QueuedPod, nodes: &[String]) -> Preemption {
+    pub(super) fn preempt(&mut self, queued: &QueuedPod, nodes: &[String], profile: &Profile) -> Preemption {
         if self.nominator.remove(&queued.pod.uid) {
             self.queue.requeue(|_| true);
         }
@@ -43,7 +44,7 @@ impl Scheduler {
         let budgets: Vec<Budget> =
             budgets.iter().filter_map(|budget| Budget::new(budget.decode().ok()?)).collect();
         let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
-        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces);
+        let cycle = Cycle::new(&queued.pod, &self.cache, &self.nominator, &namespaces, profile);
         let Some(candidate) = preemption::find_candidate(&cycle, nodes, &budgets) else {
             return Preemption::NoCandidate;
         };

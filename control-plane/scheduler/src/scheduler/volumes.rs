@@ -12,11 +12,11 @@ use skiff_kube::Error;
 use skiff_kube::recovery::recover;
 use tokio::time::Instant;
 
-use super::{Failure, Outcome, Scheduler};
+use super::{Outcome, Scheduler};
 use crate::framework::PodInfo;
 use crate::plugins::volumebinding::{BindError, ClaimError, PodVolumeClaims, PodVolumes};
 use crate::queue::QueuedPod;
-use crate::storage::StorageEvents;
+use crate::storage::{Events, StorageCache};
 
 /// How long PreBind waits for a pod's volumes. Upstream: `bindTimeoutSeconds`.
 const BIND_TIMEOUT: Duration = Duration::from_secs(600);
@@ -45,7 +45,7 @@ pub(super) struct WaitingPods {
 }
 
 impl Scheduler {
-    pub(super) fn on_storage_events(&mut self, events: StorageEvents) {
+    pub(super) fn on_storage_events(&mut self, events: Events<StorageCache>) {
         if events(&mut self.cache.storage) {
             let Scheduler { waiting, cache, queue, .. } = self;
             queue.requeue(|pod| !pod.claims.is_empty() && !waiting.rejected.contains_key(&pod.uid));
@@ -127,14 +127,7 @@ impl Scheduler {
     fn finish_prebind(&mut self, uid: &str, result: Result<(), BindError>) {
         let Some(PreBind { queued, node, .. }) = self.stop_waiting(uid) else { return };
         let Err(error) = result else { return self.bind(queued, node) };
-        if let Some(cached) = self.pods.get(&queued.pod.key) {
-            let message = format!("running PreBind plugin \"VolumeBinding\": {error}");
-            let (writer, pod) = (self.writer.clone(), queued.pod.clone());
-            let report =
-                async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
-            self.spawn_report(report, Outcome::Done);
-        }
-        self.on_failure(Failure { queued, retry: true });
+        self.fail(queued, format!("running PreBind plugin \"VolumeBinding\": {error}"));
     }
 
     /// Forgets that a pod waits for storage; returns its PreBind, whose assumptions are reverted.

@@ -20,21 +20,22 @@ pub(crate) use self::info::{
 };
 
 /// A batch of events of one kind. Applying it returns whether anything that the plugins read has changed.
-pub(crate) type StorageEvents = Box<dyn FnOnce(&mut StorageCache) -> bool + Send>;
+pub(crate) type Events<C> = Box<dyn FnOnce(&mut C) -> bool + Send>;
 
-/// The objects of one kind.
+/// The objects of one kind, and the resourceVersion of their last event.
 #[derive(Debug)]
-pub(crate) struct Store<K, T>(BTreeMap<ObjectKey, (Cached<K>, T)>);
+pub(crate) struct Store<K, T>(BTreeMap<ObjectKey, (Cached<K>, T)>, i64);
 
 impl<K, T> Default for Store<K, T> {
     fn default() -> Self {
-        Store(BTreeMap::new())
+        Store(BTreeMap::new(), 0)
     }
 }
 
 impl<K: Object, T: Info<K>> Store<K, T> {
     /// Returns whether the event has changed anything that the plugins read.
     pub(crate) fn apply(&mut self, event: &WatchEvent<K>) -> bool {
+        self.1 = event.revision;
         let Some(key) = event.objects().last().map(Cached::key) else { return false };
         let old = self.0.remove(&key).map(|(_, info)| info);
         let Some(object) = &event.new else { return old.is_some() };
@@ -45,10 +46,14 @@ impl<K: Object, T: Info<K>> Store<K, T> {
                 is_changed
             }
             Err(error) => {
-                tracing::error!(kind = K::KIND, object = %key, %error, "failed to handle storage event; dropped");
+                tracing::error!(kind = K::KIND, object = %key, %error, "failed to handle event; dropped");
                 old.is_some()
             }
         }
+    }
+
+    pub(crate) fn revision(&self) -> i64 {
+        self.1
     }
 
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&T> {
@@ -87,39 +92,23 @@ pub(crate) struct StorageCache {
     pub(crate) assumed_nodes: HashMap<String, String>,
 }
 
-type EventStream = BoxStream<'static, Result<StorageEvents, Error>>;
+pub(crate) type EventStream<C> = BoxStream<'static, Result<Events<C>, Error>>;
 
 impl StorageCache {
     /// Lists all kinds; returns their later events.
     pub(crate) async fn list_and_watch(
         &mut self,
         client: &Arc<dyn Loopback>,
-    ) -> Result<SelectAll<EventStream>, Error> {
+    ) -> Result<SelectAll<EventStream<Self>>, Error> {
         Ok(SelectAll::from_iter([
-            self.watch(client, |cache| &mut cache.claims).await?,
-            self.watch(client, |cache| &mut cache.volumes).await?,
-            self.watch(client, |cache| &mut cache.classes).await?,
-            self.watch(client, |cache| &mut cache.csi_nodes).await?,
-            self.watch(client, |cache| &mut cache.drivers).await?,
-            self.watch(client, |cache| &mut cache.capacities).await?,
-            self.watch(client, |cache| &mut cache.attachments).await?,
+            watch(self, client, |cache| &mut cache.claims).await?,
+            watch(self, client, |cache| &mut cache.volumes).await?,
+            watch(self, client, |cache| &mut cache.classes).await?,
+            watch(self, client, |cache| &mut cache.csi_nodes).await?,
+            watch(self, client, |cache| &mut cache.drivers).await?,
+            watch(self, client, |cache| &mut cache.capacities).await?,
+            watch(self, client, |cache| &mut cache.attachments).await?,
         ]))
-    }
-
-    async fn watch<K: Object, T: Info<K> + 'static>(
-        &mut self,
-        client: &Arc<dyn Loopback>,
-        store: fn(&mut StorageCache) -> &mut Store<K, T>,
-    ) -> Result<EventStream, Error> {
-        let lister = Lister::<K>::new(client)?;
-        let (listed, revision) = lister.snapshot().await?;
-        for object in listed {
-            store(self).apply(&WatchEvent::added(object, revision));
-        }
-        let batch = move |events: Vec<WatchEvent<K>>| -> StorageEvents {
-            Box::new(move |cache| events.iter().filter(|event| store(cache).apply(event)).count() > 0)
-        };
-        Ok(lister.events_after(revision).map(move |events| events.map(batch)).boxed())
     }
 
     /// A PV's claimRef, written or assumed.
@@ -131,4 +120,21 @@ impl StorageCache {
     pub(crate) fn selected_node<'a>(&'a self, claim: &'a ClaimInfo) -> Option<&'a str> {
         claim.selected_node.as_ref().or_else(|| self.assumed_nodes.get(&claim.uid)).map(String::as_str)
     }
+}
+
+/// Lists a kind into its store; returns its later events.
+pub(crate) async fn watch<C: 'static, K: Object, T: Info<K> + 'static>(
+    cache: &mut C,
+    client: &Arc<dyn Loopback>,
+    store: fn(&mut C) -> &mut Store<K, T>,
+) -> Result<EventStream<C>, Error> {
+    let lister = Lister::<K>::new(client)?;
+    let (listed, revision) = lister.snapshot().await?;
+    for object in listed {
+        store(cache).apply(&WatchEvent::added(object, revision));
+    }
+    let batch = move |events: Vec<WatchEvent<K>>| -> Events<C> {
+        Box::new(move |cache| events.iter().filter(|event| store(cache).apply(event)).count() > 0)
+    };
+    Ok(lister.events_after(revision).map(move |events| events.map(batch)).boxed())
 }

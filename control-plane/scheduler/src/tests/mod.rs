@@ -1,10 +1,12 @@
 //! Filters, scores and preemption together, on a cache without an API server.
 
+mod devices;
 mod limits;
+mod profiles;
 mod volumes;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use serde_json::{Value, json};
 use skiff_kube::Cached;
@@ -12,9 +14,12 @@ use skiff_kube::cache::{ControllerRef, RawObject};
 
 use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
 use crate::cache::Cache;
+use crate::config::Profile;
 use crate::framework::PodInfo;
 use crate::nominator::Nominator;
 use crate::preemption::{Budget, find_candidate};
+
+static PROFILE: LazyLock<Profile> = LazyLock::new(Profile::default);
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -90,7 +95,8 @@ fn pod_in(namespace: &str, name: &str, cpu: &str, spec: Value) -> Arc<PodInfo> {
 fn schedule_from(cache: &mut Cache, pod: &Arc<PodInfo>, next_start: &mut usize) -> Result<String, FitError> {
     let namespaces =
         |name: &str| Some(cached(json!({ "metadata": { "name": name, "labels": { "team": name } } })));
-    let node = schedule_pod(&Cycle::new(pod, cache, &Nominator::default(), &namespaces), next_start)?;
+    let node =
+        schedule_pod(&Cycle::new(pod, cache, &Nominator::default(), &namespaces, &PROFILE), next_start)?;
     cache.add_pod(pod.clone(), &node);
     Ok(node)
 }
@@ -237,7 +243,7 @@ fn victims(cache: &Cache, pod: &PodInfo, protected: Value, allowed: i32) -> Opti
     });
     let budgets = Vec::from_iter(Budget::new(serde_json::from_value(budget).unwrap()));
     let nominator = Nominator::default();
-    let cycle = Cycle::new(pod, cache, &nominator, &|_| None);
+    let cycle = Cycle::new(pod, cache, &nominator, &|_| None, &PROFILE);
     let found = find_candidate(&cycle, &schedule_pod(&cycle, &mut 0).unwrap_err().resolvable, &budgets)?;
     let mut victims: Vec<&str> = found.victims.iter().map(|victim| victim.uid.as_str()).collect();
     victims.sort_unstable();

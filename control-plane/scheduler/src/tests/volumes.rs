@@ -61,12 +61,12 @@ fn user(name: &str, priority: i32, claims: &[&str]) -> Arc<PodInfo> {
 /// The nodes that pass the filters.
 fn feasible(cache: &Cache, pod: &PodInfo) -> Vec<String> {
     let nominator = Nominator::default();
-    let cycle = Cycle::new(pod, cache, &nominator, &|_| None);
+    let cycle = Cycle::new(pod, cache, &nominator, &|_| None, &super::PROFILE);
     cache.nodes().filter(|node| cycle.filter(node, &[]).is_ok()).map(|node| node.name.clone()).collect()
 }
 
 fn assume(cache: &mut Cache, pod: &PodInfo, node: &str) -> PodVolumes {
-    let volumes = Cycle::new(pod, cache, &Nominator::default(), &|_| None).pod_volumes(node);
+    let volumes = Cycle::new(pod, cache, &Nominator::default(), &|_| None, &super::PROFILE).pod_volumes(node);
     volumes.assume(&mut cache.storage, node);
     volumes
 }

@@ -23,10 +23,10 @@ use tokio::time::Instant;
 
 use self::node::NodeState;
 use self::state::VolumeId;
-use super::index::Index;
 use super::pod_claims::{self, PodClaims};
 use super::volume_key;
 use crate::manager::ControllerContext;
+use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let controller = AttachDetachController {

@@ -19,9 +19,9 @@ use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watc
 use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, Pod};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, storage};
 
-use super::index::Index;
 use super::{claim_key, claim_ref, volume_key, volume_phase};
 use crate::manager::ControllerContext;
+use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let controller = PersistentVolumeController {

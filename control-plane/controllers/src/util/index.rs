@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use skiff_kube::ObjectKey;
 
 /// The keys of objects by an indexed value.
-pub(super) struct Index<V>(Mutex<BTreeMap<V, BTreeSet<ObjectKey>>>);
+pub(crate) struct Index<V>(Mutex<BTreeMap<V, BTreeSet<ObjectKey>>>);
 
 impl<V> Default for Index<V> {
     fn default() -> Self {
@@ -19,7 +19,7 @@ impl<V> Default for Index<V> {
 
 impl<V: Ord + Clone> Index<V> {
     /// Moves an object from its old values to its new ones.
-    pub(super) fn update(&self, object: &ObjectKey, old: &[V], new: &[V]) {
+    pub(crate) fn update(&self, object: &ObjectKey, old: &[V], new: &[V]) {
         let mut index = self.0.lock();
         for value in old {
             if let Some(objects) = index.get_mut(value)
@@ -34,16 +34,16 @@ impl<V: Ord + Clone> Index<V> {
         }
     }
 
-    pub(super) fn get(&self, value: &V) -> Vec<ObjectKey> {
+    pub(crate) fn get(&self, value: &V) -> Vec<ObjectKey> {
         self.0.lock().get(value).into_iter().flatten().cloned().collect()
     }
 
     /// The values that any object has.
-    pub(super) fn values(&self) -> Vec<V> {
+    pub(crate) fn values(&self) -> Vec<V> {
         self.0.lock().keys().cloned().collect()
     }
 
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.0.lock().clear();
     }
 }
