@@ -236,6 +236,7 @@ async fn start_api(
         let manager = manager.with_node_lifecycle_config(args.node_lifecycle);
         let manager = manager.with_local_heartbeats(heartbeats.clone());
         let manager = manager.with_force_detach_on_timeout(!args.disable_force_detach_on_timeout);
+        let manager = manager.with_scheduler_config(args.scheduler.clone());
         let election = args.leader_election(*component);
         api.set_component_lease(component.name(), election.leader_elect.then(|| election.lease.clone()));
         let manager = manager.with_leader_election(election).map_err(|error| error.to_string())?;

@@ -130,7 +130,8 @@ impl Kubelet {
         tasks.spawn(node::report(context.clone()));
         tasks.spawn(node::renew_lease(context.clone(), self.local_heartbeat.read().clone()));
         tasks.spawn(pods::run(context.clone()));
-        tasks.spawn(context.csi.clone().run());
+        tasks.spawn(context.csi.clone().run_with_handler(Some(Arc::new(context.devices.clone()))));
+        tasks.spawn(crate::devices::run(context.clone()));
         // It reads the specs of all pods.
         let (shared, reclaimer) = (context.clone(), self.disk_reclaimer.read().clone());
         tasks.spawn(supervise("eviction manager", move || eviction::run(shared.clone(), reclaimer.clone())));
@@ -192,6 +193,7 @@ impl Kubelet {
         });
         let context = Context {
             csi: csi.await,
+            devices: crate::devices::load(&self.config, &machine.info.boot_id, client.clone()).await?,
             config: Arc::new(config),
             client: client.clone(),
             recorder: self.recorder.clone(),

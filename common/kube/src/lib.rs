@@ -33,6 +33,7 @@ pub mod ownership;
 pub mod pod;
 pub mod quantity;
 pub mod recovery;
+pub mod resourceclaim;
 pub mod scheduling;
 pub mod shared_informer;
 pub mod storage;

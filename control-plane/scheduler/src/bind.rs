@@ -31,7 +31,6 @@ impl PodWriter {
 
     /// Binds a pod to a node. It is a conflict if the pod was replaced, is being deleted or is bound already.
     pub(crate) async fn bind(&self, pod: &PodInfo, node: &str) -> Result<(), Error> {
-        let cached = self.pods.get(&pod.key);
         let body = Binding {
             metadata: ObjectMeta {
                 namespace: Some(pod.key.namespace.clone()),
@@ -46,12 +45,16 @@ impl PodWriter {
             },
         }
         .encode();
-        self.client.send(self.pods.resource().create_subresource(&pod.key, "binding", body)).await?;
-        if let Some(cached) = cached {
+        self.client.send(self.pods.resource().create_subresource(&pod.key, "binding", body)).await.map(drop)
+    }
+
+    /// Records the event of a binding.
+    pub(crate) fn report_scheduled(&self, pod: &PodInfo, node: &str) {
+        if let Some(cached) = self.pods.get(&pod.key) {
             let message = format!("Successfully assigned {} to {node}", pod.key);
-            self.recorder.normal(&pod.reference(&cached), "Scheduled", message);
+            let recorder = self.recorder.for_component(pod.scheduler_name());
+            recorder.normal(&pod.reference(&cached), "Scheduled", message);
         }
-        Ok(())
     }
 
     /// Deletes the victims of a preemptor.
@@ -96,7 +99,8 @@ impl PodWriter {
         message: &str,
         nominated_node: Option<String>,
     ) {
-        self.recorder.warning(&pod.reference(cached), "FailedScheduling", message);
+        let recorder = self.recorder.for_component(pod.scheduler_name());
+        recorder.warning(&pod.reference(cached), "FailedScheduling", message);
         let fail = |status: &mut PodStatus| {
             let condition = conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
             condition.observed_generation = generation(cached);

@@ -6,8 +6,6 @@ use std::time::Duration;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 use skiff_metrics::{counters, exponential, gauges, histogram, histograms, register};
 
-use crate::SCHEDULER_NAME;
-
 const ATTEMPT_LABELS: &[&str] = &["profile", "result"];
 /// Larger numbers of attempts share a label.
 const MAX_ATTEMPTS_LABEL: u32 = 15;
@@ -46,11 +44,6 @@ static VICTIMS: LazyLock<Histogram> = LazyLock::new(|| {
 static PENDING_PODS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges("scheduler_pending_pods", "Number of pending pods, by queue: active or unschedulable.", &["queue"])
 });
-
-/// Counts a scheduling attempt of the default profile.
-pub(crate) fn attempted(scheduled: bool, duration: Duration) {
-    attempted_by(SCHEDULER_NAME, scheduled, duration);
-}
 
 /// Counts a scheduling attempt.
 pub(crate) fn attempted_by(profile: &str, scheduled: bool, duration: Duration) {

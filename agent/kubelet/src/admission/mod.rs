@@ -120,6 +120,9 @@ impl<'a> Candidate<'a> {
     fn check_resources(&self) -> Result<(), Rejection> {
         let others: Vec<_> = self.others.iter().map(|other| requests(other)).collect();
         for (resource, amount) in requests(self.pod) {
+            if skiff_kube::resourceclaim::backs_extended_resource(self.pod, &resource) {
+                continue;
+            }
             let scale = if resource == "cpu" { quantity::milli_value } else { quantity::value };
             // An extended resource that the node does not know is the cluster's, and not its to count.
             let Some(capacity) =
@@ -171,10 +174,6 @@ impl<'a> Candidate<'a> {
             (
                 rules.any(|rule| !matches!(&*rule.action, "Restart" | "RestartAllContainers")),
                 Rejection::Feature("ContainerRestartRules"),
-            ),
-            (
-                spec.resource_claims.iter().flatten().next().is_some(),
-                Rejection::Feature("DynamicResourceAllocation"),
             ),
         ];
         refused.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, rejection)| Err(rejection))
