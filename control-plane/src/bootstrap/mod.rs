@@ -18,7 +18,7 @@ use skiff_store::{ApiError, Error};
 
 pub use bundle::Bundle;
 pub use k3s::{K3S_DATASTORE, is_k3s};
-pub use recover::{Recovered, is_ours, recover};
+pub use recover::{Recovered, has_secrets, is_ours, past_secrets, recover};
 pub(crate) use rotate::change;
 pub use rotate::rotate;
 

@@ -1,10 +1,12 @@
 //! Reads the bootstrap data from a copy of the datastore, for a restore.
 
-use super::seal::{MAGIC, SealKey};
-use super::{BootstrapConfig, BootstrapError, Bundle, PREFIX, unseal};
+use skiff_store::pb::mvccpb::KeyValue;
+
+use super::seal::{self, MAGIC, SealKey};
+use super::{BootstrapConfig, BootstrapError, Bundle, PREFIX, key_of, unseal};
 use crate::pki::{Ca, Pki};
 use crate::records::Records;
-use crate::token::Secrets;
+use crate::token::{Secrets, secrets};
 
 /// The decrypted bootstrap data of a copy.
 pub struct Recovered {
@@ -49,6 +51,29 @@ pub async fn recover(
     let secrets = Secrets::stored(records, &key).await.ok().flatten();
     let secrets = secrets.unwrap_or_else(|| bundle.secrets.clone());
     Ok(Some(Recovered { bundle, secrets, password }))
+}
+
+/// Whether the record at a key of the datastore contains the cluster's secrets, Skiff's or K3s's.
+#[must_use]
+pub fn has_secrets(key: &[u8]) -> bool {
+    key.starts_with(PREFIX.as_bytes()) || key == secrets::KEY.as_bytes()
+}
+
+/// The secrets in all versions of such records that a token's password or a seal key decrypts. Slow.
+#[must_use]
+pub fn past_secrets(records: &[KeyValue], password: Option<&str>, key: Option<&SealKey>) -> Vec<Secrets> {
+    let open = |kv: &KeyValue| {
+        let password = password.filter(|password| kv.key == key_of(password).as_bytes())?;
+        let text = seal::open(password, std::str::from_utf8(&kv.value).ok()?).ok()?;
+        let bundle = Bundle::read(&text).ok()?;
+        let key = SealKey::derived(bundle.files().ok()?.get(&format!("{}.key", Ca::Server.path()))?);
+        Some((bundle.secrets, key))
+    };
+    let (mut found, keys): (Vec<Secrets>, Vec<SealKey>) = records.iter().filter_map(open).unzip();
+    for key in keys.iter().chain(key) {
+        found.extend(records.iter().filter_map(|kv| Secrets::open(key, &kv.value).ok()));
+    }
+    found
 }
 
 /// Whether Skiff encrypted a value under `/bootstrap/`. K3s uses the same keys.

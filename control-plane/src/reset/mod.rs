@@ -41,7 +41,7 @@ use self::report::PreviousData;
 pub use self::report::ResetReport;
 pub use self::request::{Reset, Restore, Until};
 pub use self::revision::bump_revision;
-pub use self::source::{NEWEST, SnapshotChain, Source};
+pub use self::source::{NEWEST, SnapshotChain, Source, find_chain};
 use self::switch::Switch;
 use crate::layout::Layout;
 use crate::snapshots::{SnapshotStorage, repository_of};

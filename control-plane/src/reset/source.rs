@@ -95,7 +95,7 @@ impl Source {
     ) -> Result<Source, String> {
         let fetched = Scratch::new(scratch.to_owned());
         files::make_dir(scratch)?;
-        let (repository, chain) = find(repository, scratch, restore).await?;
+        let (repository, chain) = find_chain(repository, scratch, restore).await?;
         let name = chain.last().map(|info| info.location.clone()).unwrap_or_default();
         // A compressed file can be much larger once unpacked, so check again afterwards.
         disk_space::check(scratch, chain.iter().map(|info| info.size).sum())?;
@@ -149,8 +149,11 @@ impl Source {
     }
 }
 
-/// The snapshots that lead to the target, oldest first, and their repository.
-async fn find(
+/// The snapshots that lead to the target, oldest first, and their repository, which may use the directory `scratch`.
+///
+/// # Errors
+/// The snapshot or one that it builds on is not found.
+pub async fn find_chain(
     repository: &Repository,
     scratch: &Path,
     restore: &Restore,

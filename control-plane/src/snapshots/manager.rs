@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use skiff_backup::envelope::Compression;
-use skiff_backup::{Error, Info, Kind, Moment, Notes, Progress, Result, Save};
+use skiff_backup::{Error, Info, Kind, Moment, Notes, Progress, Repository, Result, Save};
 use skiff_store::Store;
 use tokio::sync::{MutexGuard, watch};
 
@@ -114,6 +114,12 @@ impl SnapshotManager {
     /// This server's backends, with the current contents of its config Secret.
     pub(super) async fn backends(&self) -> Backends {
         self.own.clone().with_config_secret(self.settings.places.s3.as_ref(), &self.config_secrets).await
+    }
+
+    /// This server's snapshots, and why the bucket of its config Secret is not among their backends.
+    pub async fn repository(&self) -> (Repository, Option<String>) {
+        let backends = self.backends().await;
+        (backends.all(), backends.bucket_error)
     }
 
     /// How many snapshots to retain in this server's bucket; 0 for all.

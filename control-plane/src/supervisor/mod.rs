@@ -6,7 +6,7 @@
 //! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
 //! | node certificate | `connect`: the node's tunnel to this server; `status/nodes`, of itself; `node-registration` |
-//! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `/metrics`, `/db/info`, `/db/snapshot` |
+//! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `history`, `/metrics`, `/db/info`, `/db/snapshot` |
 //! | admin certificate | CONNECT to a port of a node |
 //!
 //! Callers authenticate with a password (basic), a bootstrap token (bearer) or a certificate from the client
@@ -18,6 +18,7 @@ mod ca_rotation;
 mod certificates;
 mod encryption;
 mod error;
+pub mod history;
 mod known_servers;
 mod member_controller;
 mod members;
@@ -111,6 +112,8 @@ pub struct Supervisor {
     pub snapshots: OnceLock<Arc<SnapshotManager>>,
     /// Re-encrypts all Secrets; set if this server runs the API server.
     pub encrypt_again: OnceLock<EncryptAgain>,
+    /// Serves `skiff history`, once it is set.
+    pub history: OnceLock<history::Handler>,
     /// What the status route says of this server.
     pub description: OnceLock<status::Description>,
     readiness: readiness::Readiness,
@@ -159,6 +162,7 @@ impl Supervisor {
             tunnels,
             snapshots: OnceLock::new(),
             encrypt_again: OnceLock::new(),
+            history: OnceLock::new(),
             description: OnceLock::new(),
             readiness: readiness::Readiness::default(),
             revocations,
@@ -197,6 +201,7 @@ impl Supervisor {
             .route(wire::NODE_RECOVERY, post(node_registration::recover))
             .route(status::ROUTE, get(status::get))
             .route(node_health::ROUTE, get(node_health::get))
+            .route(history::ROUTE, post(history::read))
             .route("/nodes", get(nodes::list))
             .route("/nodes/{name}", delete(nodes::remove))
             .route("/client-ca.crt", get(client_ca))

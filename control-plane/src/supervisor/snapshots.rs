@@ -70,7 +70,7 @@ fn refusal(error: &Error) -> HttpError {
 }
 
 fn lines(manager: Arc<SnapshotManager>, request: Request, permit: Option<ServerAccess>) -> Response {
-    let (send, mut received) = mpsc::channel::<Line>(MAX_BUFFERED_LINES);
+    let (send, received) = mpsc::channel::<Line>(MAX_BUFFERED_LINES);
     tokio::spawn(async move {
         let _permit = permit;
         let told = ProgressSender(send.clone());
@@ -81,11 +81,19 @@ fn lines(manager: Arc<SnapshotManager>, request: Request, permit: Option<ServerA
         // A failed send means that the client is gone.
         let _ = send.send(last).await;
     });
+    stream_lines(received, |line| serde_json::to_vec(&line).unwrap_or_default())
+}
+
+/// A response with one line for each item, and empty lines as keepalives.
+pub(super) fn stream_lines<T: Send + 'static>(
+    mut received: mpsc::Receiver<T>,
+    encode: fn(T) -> Vec<u8>,
+) -> Response {
     let (pieces, mut body) = mpsc::channel::<Bytes>(1);
     tokio::spawn(async move {
         loop {
             let line = match tokio::time::timeout(KEEPALIVE_INTERVAL, received.recv()).await {
-                Ok(Some(line)) => serde_json::to_vec(&line).unwrap_or_default(),
+                Ok(Some(line)) => encode(line),
                 Ok(None) => return,
                 Err(_) => Vec::new(),
             };

@@ -400,6 +400,17 @@ async fn snapshots_are_for_servers_and_told_of_in_lines() {
     assert!(text.contains(r#"{"failed":"specify the snapshots"#), "{text}");
 }
 
+#[tokio::test]
+async fn the_history_is_only_for_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let supervisor = supervisor(dir.path()).await;
+    assert!(supervisor.history.set(Box::new(|_| tokio::sync::mpsc::channel(1).1)).is_ok());
+    for (user, status) in [(None, 401), (Some(NODE), 403), (Some(SERVER), 200)] {
+        let read = request("POST", "/v1-skiff/history", user, &[], vec![]);
+        assert_eq!(ask(&supervisor.router(), read).await.0.as_u16(), status);
+    }
+}
+
 /// Adds members, but the response is lost.
 #[derive(Default)]
 struct Unanswering(parking_lot::Mutex<Vec<pb::Member>>);

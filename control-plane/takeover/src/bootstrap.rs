@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::pbkdf2;
 use serde::Deserialize;
+use skiff_apiserver::storage::EncryptionConfig;
 use skiff_control_plane::bootstrap::is_k3s;
 use skiff_control_plane::pki::{Ca, Files, SERVICE_KEY};
 use skiff_control_plane::token::NODE_USER;
@@ -72,6 +73,13 @@ impl Bootstrap {
             encryption_config: file("EncryptionConfig"),
         })
     }
+}
+
+/// The keys of K3s's `--secrets-encryption`, from the first value below `/bootstrap/` that the password decrypts.
+#[must_use]
+pub fn encryption_config(values: &[bytes::Bytes], password: &str) -> Option<EncryptionConfig> {
+    let bootstrap = Bootstrap::open(values, &[password.to_owned()]).ok()?;
+    EncryptionConfig::parse(&bootstrap.encryption_config?).ok()
 }
 
 /// Decrypts `SALT:BASE64`, where the base64 is a nonce and AES-256-GCM's ciphertext.

@@ -24,6 +24,7 @@ mod survey;
 
 use std::path::{Path, PathBuf};
 
+pub use bootstrap::encryption_config;
 pub use charts::Charts;
 pub use cluster::{Cluster, Report};
 pub use source::{Replica, Source, is_empty};

@@ -11,6 +11,7 @@ use super::{BLOCK, CHECKSUM, FORMAT, bucket, entry, io_failed, sha256};
 use crate::bbolt::{Database, Value};
 use crate::error::{Error, Result};
 use crate::native_snapshot;
+use crate::pb::mvccpb::KeyValue;
 
 /// Whether the checksum at the end of a file counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,6 +136,24 @@ impl EtcdSnapshot {
             }
         }
         Ok(summary)
+    }
+
+    /// Every version of a key, oldest first, and whether it is a deletion. Blocks.
+    ///
+    /// # Errors
+    /// [`Error::Corruption`] where it contradicts itself.
+    pub fn key_versions(&self) -> Result<impl Iterator<Item = Result<(KeyValue, bool)>>> {
+        let found = self.database.bucket(bucket::KEY.as_bytes())?;
+        let mut entries = self.database.cursor(&found.ok_or_else(|| damaged("bucket \"key\" not found"))?)?;
+        Ok(std::iter::from_fn(move || entries.next().transpose()).map(|item| -> Result<(KeyValue, bool)> {
+            let item = item?;
+            let (at, deleted) = revision(&item.key)?;
+            let Value::Bytes(value) = item.value else {
+                return Err(damaged("bucket \"key\" contains a nested bucket"));
+            };
+            let kv: KeyValue = decode(value, "a key version")?;
+            Ok((KeyValue { mod_revision: at.main, ..kv }, deleted))
+        }))
     }
 
     /// Reads the bucket that etcd does not know.

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use skiff_store::etcd_snapshot::EtcdSnapshot;
+
 use super::save::{counted, telling};
 use super::{Progress, Repository};
 use crate::envelope::unwrap;
@@ -40,6 +42,29 @@ impl Repository {
             }
         }
         Err(problem.unwrap_or_else(|| Error::Refused(format!("snapshot {name} not found"))))
+    }
+
+    /// Unwraps the first intact copy of a snapshot into an anonymous file, and opens it. `None` if no backend
+    /// has it.
+    ///
+    /// # Errors
+    /// As [`Repository::fetch`].
+    pub async fn unpack(&self, name: &str, progress: &dyn Progress) -> Result<Option<EtcdSnapshot>> {
+        let mut problem = None;
+        for place in &self.places {
+            let opened = match place.find(name).await {
+                Ok(Some(info)) => self.opened(place.as_ref(), &info, progress).await,
+                Ok(None) => continue,
+                Err(error) => Err(error),
+            };
+            match opened {
+                Ok(snapshot) => return Ok(Some(snapshot)),
+                // Deleted meanwhile.
+                Err(_) if matches!(place.find(name).await, Ok(None)) => {}
+                Err(error) => problem = problem.or(Some(error)),
+            }
+        }
+        problem.map_or(Ok(None), Err)
     }
 
     async fn fetch_from(
