@@ -9,6 +9,7 @@
 //! `skiff etcd-snapshot` its snapshots, and `skiff secrets-encrypt` its encryption keys; `skiff
 //! check-config` checks the host, and `skiff status` the cluster. `skiff cluster` manages clusters within
 //! it, also when invoked as `k3kcli`. `skiff bench` benchmarks any server of the etcd API.
+//! `skiff history` lists and undoes changes of objects.
 
 mod agent;
 mod allocator;
@@ -23,6 +24,7 @@ mod config;
 mod datastore;
 mod etcd;
 mod etcd_snapshot;
+mod history;
 mod kine;
 mod manual;
 mod node;
@@ -49,7 +51,7 @@ const USAGE: u8 = 2;
 /// Runs a command with the arguments after its name.
 type Run = fn(std::vec::IntoIter<String>) -> ExitCode;
 
-const COMMANDS: [(&str, Run); 17] = [
+const COMMANDS: [(&str, Run); 18] = [
     ("server", server::main),
     ("agent", agent::main),
     ("status", status::main),
@@ -57,6 +59,7 @@ const COMMANDS: [(&str, Run); 17] = [
     ("token", token::main),
     ("certificate", certificate::main),
     ("etcd-snapshot", etcd_snapshot::main),
+    ("history", history::main),
     ("secrets-encrypt", secrets_encrypt::main),
     ("check-config", check_config::main),
     ("takeover", takeover::main),

@@ -2,6 +2,7 @@
 
 use super::agent::AGENT;
 use super::flag::{Effect, Flag, Group, Table};
+use super::history::HISTORY;
 use super::kine::KINE;
 use super::server::SERVER;
 use super::snapshots::ETCD_SNAPSHOT;
@@ -26,6 +27,7 @@ Usage:
   skiff token            Manage join tokens: create, list, delete, generate, rotate.
   skiff certificate      Manage certificates: check, rotate, rotate-ca.
   skiff etcd-snapshot    Manage datastore snapshots: save, ls, restore, delete, prune, verify.
+  skiff history          List the changes of objects, and restore an object or a namespace.
   skiff secrets-encrypt  Manage encryption of Secrets at rest: status, enable, rotate-keys.
   skiff check-config     Check that this host meets the requirements for a node.
   skiff takeover         Take over a stopped K3s server or agent, with its data and settings.
@@ -163,6 +165,23 @@ The exit code is 0 if the cluster is healthy, 1 if it serves but has problems, 2
 usage error, 3 if no server is ready, and 4 if the data directory cannot be read.
 ";
     format!("{usage}{}", listed(&STATUS))
+}
+
+/// The help of `skiff history`.
+pub(crate) fn history() -> String {
+    let usage = "\
+Lists the changes of objects, and restores objects into the running cluster. It reads the
+datastore's history, then the archive of changes, then snapshots. Run it as root on a server.
+
+Usage:
+  skiff history [KIND[/NAME]] [-n NS | -A]   List changes; --diff shows them as YAML.
+  skiff history restore KIND/NAME [-n NS]    Restore an object, after confirming the plan.
+  skiff history restore -n NS                Restore a namespace with its objects.
+
+Without --to-time, --to-revision or --snapshot, restore brings back what was deleted, as it
+was last. To undo an edit, pass the revision before it.
+";
+    format!("{usage}{}", listed(&HISTORY))
 }
 
 /// The help of `skiff node`.
@@ -348,6 +367,7 @@ mod tests {
             (&SERVER, server()),
             (&AGENT, agent()),
             (&STATUS, status()),
+            (&HISTORY, history()),
             (&NODE, node()),
             (&TOKEN, token()),
             (&CERTIFICATE, certificate()),

@@ -10,6 +10,7 @@ pub(crate) mod client;
 pub(crate) mod file;
 pub(crate) mod flag;
 pub(crate) mod help;
+pub(crate) mod history;
 pub(crate) mod k3s;
 pub(crate) mod kine;
 mod layer_files;

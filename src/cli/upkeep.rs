@@ -31,11 +31,12 @@ pub(super) const CONFIG: Flag =
     on(Logging, "config", Text, CONFIG_FILE, "YAML config file, from which only data-dir is read.")
         .or(&["c", "config-file"]);
 pub(super) const DEBUG: Flag = off("debug", Bool, "false", NO_LOG);
-const DATA_DIR: Flag =
+pub(super) const DATA_DIR: Flag =
     on(Cluster, "data-dir", Text, "/var/lib/skiff", "The server's data directory.").or(&["d"]);
-const SERVER: Flag = on(Server, "server", Text, "https://127.0.0.1:6443", "URL of the server to connect to.")
-    .or(&["s", "url"]);
-const TOKEN_OF_SERVERS: Flag =
+pub(super) const SERVER: Flag =
+    on(Server, "server", Text, "https://127.0.0.1:6443", "URL of the server to connect to.")
+        .or(&["s", "url"]);
+pub(super) const TOKEN_OF_SERVERS: Flag =
     on(Cluster, "token", Text, "", "Server token. Defaults to the contents of <data-dir>/server/token.")
         .or(&["t"]);
 

@@ -9,6 +9,7 @@ mod client;
 mod delete;
 mod diff;
 mod drill;
+mod get;
 mod ls;
 pub(crate) mod output;
 mod progress;
@@ -25,7 +26,7 @@ use skiff_backup::Repository;
 use skiff_control_plane::layout::Layout;
 
 use crate::cli::snapshots::ETCD_SNAPSHOT;
-use crate::cli::{self, Reader, Settings, help, nearest};
+use crate::cli::{self, Origin, Reader, Settings, help, nearest};
 use crate::server::snapshots::{places, places_of, repository_of};
 use crate::{USAGE, remote};
 
@@ -37,6 +38,7 @@ pub(crate) const SUBCOMMANDS: &[&Subcommand] = &[
     &prune::PRUNE,
     &verify::VERIFY,
     &diff::DIFF,
+    &get::GET,
     &drill::DRILL,
     &restore::RESTORE,
 ];
@@ -105,6 +107,10 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
         let hint = nearest(&name, names()).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
         return usage_error(&format!("unknown subcommand {name:?}{hint}"));
     };
+    let of_get = get::FLAGS.into_iter().find(|flag| settings.origin(flag) == Some(Origin::CommandLine));
+    if let Some(flag) = of_get.filter(|_| subcommand.names != get::GET.names) {
+        return usage_error(&format!("--{flag} is only for get"));
+    }
     let invocation = Invocation { settings, args: words.collect() };
     match remote::wait_for(unless_interrupted((subcommand.run)(&invocation))) {
         Ok(text) => {

@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command};
 
 use crate::cli::flag::{Effect, Flag, Kind, Table};
-use crate::cli::{agent, help, kine, server, snapshots, status, table, upkeep};
+use crate::cli::{agent, help, history, kine, server, snapshots, status, table, upkeep};
 use crate::{bench, check_config, datastore, tools, util};
 
 /// Which flags the tree contains.
@@ -35,6 +35,7 @@ pub(super) fn skiff(flags: Flags) -> Command {
             go_style(&upkeep::TOKEN, help::token(), vec![]),
             go_style(&upkeep::CERTIFICATE, help::certificate(), vec![rotate_ca]),
             go_style(&snapshots::ETCD_SNAPSHOT, help::etcd_snapshot(), vec![]),
+            go_style(&history::HISTORY, help::history(), vec![]),
             go_style(&upkeep::SECRETS_ENCRYPT, help::secrets_encrypt(), vec![]),
             check_config::command(),
             crate::takeover::command(),
@@ -170,6 +171,7 @@ mod tests {
         assert_eq!(below("token"), ["create", "list", "delete", "generate", "rotate"]);
         assert!(below("certificate").contains(&"check"));
         assert_eq!(below("etcd-snapshot")[..3], ["save", "ls", "delete"]);
+        assert_eq!(below("history"), ["restore"]);
         assert_eq!(below("etcd"), ["util"]);
         assert_eq!(below("etcd util snapshot"), ["status", "restore", "export"]);
         for name in ["kubectl", "crictl", "ctr"] {

@@ -113,7 +113,7 @@ pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String
     Ok(Some(Reset { restore, bump }))
 }
 
-fn until(settings: &Settings) -> Result<Until, String> {
+pub(crate) fn until(settings: &Settings) -> Result<Until, String> {
     match (settings.int("to-revision"), settings.text("to-time")) {
         (0, "") => Ok(Until::End),
         (revision, "") if revision > 0 => Ok(Until::Revision(revision)),

@@ -79,6 +79,39 @@ fn until_event(host: &Host, reason: &str, message: &str) {
 }
 
 #[test]
+fn objects_are_read_from_the_history_and_from_a_snapshot() {
+    let scratch = Scratch::new("server");
+    let lab = Lab::new(scratch.path());
+    let hosts =
+        super::cluster_with(&lab, 1, "secrets-encryption: true\netcd-snapshot-compression: zstd", &[]);
+    let host = &hosts[0];
+    api::good(host, "create namespace shop", "");
+    api::good(host, "-n shop create secret generic db --from-literal=password=old", "");
+    snapshot(host, &["save", "--name=before"]).expect("a snapshot");
+    api::good(host, "-n shop delete secret db", "");
+
+    let output = host.skiff(&["history", "secret/db", "-n", "shop", "--diff"]);
+    let listed = String::from_utf8_lossy(&output.stdout);
+    let is_complete = ["kubectl-create", " delete ", "-  password:"].iter().all(|part| listed.contains(part));
+    assert!(output.status.success() && is_complete && !listed.contains("b2xk"), "{output:?}");
+
+    let get = |line: &str| {
+        snapshot(host, &["get", "before"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    };
+    assert!(get("secrets -n shop").unwrap().starts_with("NAME   TYPE     DATA   AGE\ndb     Opaque   1 "));
+    assert!(get("secret/db -n shop -o yaml --show-secrets").unwrap().contains("\n  password: b2xk\n"));
+    let list: Value = serde_json::from_str(&get("ns,secrets -n shop -o json").unwrap()).unwrap();
+    assert_eq!(list["items"].as_array().unwrap().last().unwrap()["data"], json!({"password": "***"}));
+    for (line, cause) in [
+        ("secret/db", "not found"),
+        ("secrts", "unknown kind"),
+        ("secrets -A --etcd-token=another", "a key that is missing"),
+    ] {
+        assert!(get(line).unwrap_err().contains(cause), "{line}");
+    }
+}
+
+#[test]
 fn three_servers_follow_the_schedule_and_tell_of_each_other() {
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());

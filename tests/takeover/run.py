@@ -439,6 +439,12 @@ def from_snapshot(upstream):
     archive, etc = K3S / "on-demand-one-1767225600.zip", ROOT / "new-host"
     with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as file:
         file.write(ROOT / "snapshot", archive.stem)
+    get = [SKIFF, "etcd-snapshot", "get", archive, "--data-dir", etc, "-n", "shop"]
+    assert "serviceaccount/default" in run(*get, f"--etcd-token={k3s.TOKEN}")
+    get += ["secret/card", "-o", "json", "--show-secrets"]
+    refused(get, "encrypted with a key that is missing")
+    card = json.loads(run(*get, f"--etcd-token={k3s.TOKEN}"))
+    assert card["data"] == {"number": k3s.b64("4111-in-the-clear")}
     k3s.write(etc / "k3s/config.yaml", f"data-dir: {etc}/data\n")
     k3s.write_unit(etc, "k3s", ["server"], {})
     with taken_over(

@@ -1,0 +1,66 @@
+//! `skiff etcd-snapshot get`
+
+use std::io::ErrorKind;
+
+use skiff_apiserver::storage::EncryptionConfig;
+use skiff_control_plane::token;
+use skiff_history::Error;
+use skiff_history::snapshot::{Format, Get};
+use skiff_history::text::printable;
+use skiff_token::Token;
+
+use super::{Invocation, Subcommand};
+use crate::history::{read_progress, selector};
+
+pub(super) const GET: Subcommand = Subcommand {
+    names: &["get"],
+    usage: "<name> [KIND[/NAME]] [-n NAMESPACE | -A]",
+    summary: "Print objects of a snapshot as kubectl would. <name> may be a file, an s3:// URL or \"newest\".",
+    run: |invocation| Box::pin(get(invocation)),
+};
+
+/// The flags that no other subcommand takes.
+pub(super) const FLAGS: [&str; 4] =
+    ["namespace", "all-namespaces", "show-secrets", "encryption-provider-config"];
+
+async fn get(invocation: &Invocation) -> Result<String, String> {
+    let Some((snapshot, target)) = invocation.args.split_first() else {
+        return Err("specify a snapshot; skiff etcd-snapshot ls lists them".to_owned());
+    };
+    let settings = &invocation.settings;
+    let token = match settings.text("etcd-token") {
+        // Only objects that are encrypted at rest need it, and their error says so.
+        "" => token::saved(&invocation.layout()).unwrap_or_default(),
+        text => Some(text.parse::<Token>().map_err(|error| format!("--etcd-token: {error}"))?),
+    };
+    let encryption = match settings.text("encryption-provider-config") {
+        "" => EncryptionConfig::default(),
+        path => {
+            let text = std::fs::read(path).map_err(|error| format!("{path}: {error}"))?;
+            EncryptionConfig::parse(&text).map_err(|error| format!("{path}: {error}"))?
+        }
+    };
+    let get = Get {
+        repository: invocation.repository_of(snapshot)?,
+        snapshot: snapshot.clone(),
+        selector: selector(settings, target)?,
+        format: match settings.text("output") {
+            "json" => Format::Json,
+            "yaml" => Format::Yaml,
+            _ => Format::Table,
+        },
+        show_secrets: settings.bool("show-secrets"),
+        password: token.as_ref().map(token::password_of),
+        encryption: encryption.into(),
+    };
+    match get.print(std::io::stdout(), read_progress()).await {
+        Ok(0) => eprintln!("No resources found."),
+        Ok(_) => {}
+        Err(Error::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {}
+        Err(error @ Error::MissingKey(_)) => {
+            return Err(printable(&format!("{error} (--etcd-token, --encryption-provider-config)")));
+        }
+        Err(error) => return Err(printable(&error.to_string())),
+    }
+    Ok(String::new())
+}
