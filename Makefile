@@ -123,6 +123,10 @@ bench-network: build runtime ## Measures the service proxy and DNS beside upstre
 bench-addons: build runtime ## Measures first start to Ingress answering, and claim to Running.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
+.PHONY: bench-history
+bench-history: build ## Measures reading one namespace out of a snapshot of 100,000 objects.
+	BINARY=$(CARGO_TARGET_DIR)/release/skiff cargo bench $(CARGO_FLAGS) -p skiff-history --bench snapshot_get
+
 .PHONY: bench-flash
 bench-flash: build runtime ## Measures what an idle one-node cluster writes to its disk, for an hour.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)

@@ -82,6 +82,8 @@ pub(super) async fn start(
         config.snapshots.clone(),
     )?;
     let _ = supervisor.snapshots.set(snapshots.clone());
+    let history = skiff_history::History::install(&supervisor, data.store(), snapshots.clone(), api.as_ref());
+    ports.spawn(history.run(stop.receiver()));
     ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
     if let Some(api) = &api {
         super::component_ports::start(config, pki, api, &port, stop, ports)?;

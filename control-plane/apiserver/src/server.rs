@@ -259,6 +259,14 @@ impl ApiServer {
         self.engine.storage.use_encryption_config(config);
     }
 
+    /// Decrypts a stored value in place. If no key fits, it is left unchanged.
+    ///
+    /// # Errors
+    /// A KMS plugin failed.
+    pub async fn decrypt(&self, kv: &mut skiff_store_api::pb::mvccpb::KeyValue) -> crate::error::Result<()> {
+        self.engine.storage.decrypt(kv).await
+    }
+
     /// Re-encrypts the Secrets that do not use the current key; returns how many it rewrote.
     ///
     /// # Errors

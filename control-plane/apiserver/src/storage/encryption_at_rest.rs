@@ -59,6 +59,12 @@ impl Keys {
         }
     }
 
+    /// The plaintext of the value stored at `key`; `None` if no key decrypts it.
+    #[must_use]
+    pub fn decrypt(&self, key: &[u8], stored: &[u8]) -> Option<Vec<u8>> {
+        self.keys.iter().find_map(|reader| reader.decrypt(key, stored))
+    }
+
     /// The stored form of a Secret at `key`.
     ///
     /// # Errors
