@@ -118,9 +118,9 @@ const OWN: &[Flag] = &[
     on(Components, "disable-controller-manager", Bool, "false", "Do not run the controller manager on this server."),
     on(Components, "disable-scheduler", Bool, "false", "Do not run the scheduler on this server."),
     on(Components, "kube-apiserver-arg", Strings, "", "Extra API server flag, as flag=value. Repeatable. Admission, authentication, encryption at rest, TLS and audit log flags, service-node-port-range, kubelet-preferred-address-types and default-*-toleration-seconds are supported. Any other is refused if ignoring it would weaken security, and otherwise logged as a warning."),
-    on(Components, "kube-controller-manager-arg", Strings, "", "Extra controller manager flag, as flag=value. Repeatable. terminated-pod-gc-threshold, node-cidr-mask-size*, kube-api-qps, kube-api-burst, horizontal-pod-autoscaler-*, leader-elect* and the flags of node monitoring and eviction are supported; any other is refused or logged as a warning."),
+    on(Components, "kube-controller-manager-arg", Strings, "", "Extra controller manager flag, as flag=value. Repeatable. terminated-pod-gc-threshold, node-cidr-mask-size*, kube-api-qps, kube-api-burst, horizontal-pod-autoscaler-*, leader-elect*, bind-address, secure-port, tls-min-version, tls-cipher-suites and the flags of node monitoring and eviction are supported; any other is refused or logged as a warning."),
     on(Components, "kube-controller-arg", Strings, "", "Older name of --kube-controller-manager-arg."),
-    on(Components, "kube-scheduler-arg", Strings, "", "Extra scheduler flag, as flag=value. Repeatable. config and leader-elect* are supported; any other is logged as a warning."),
+    on(Components, "kube-scheduler-arg", Strings, "", "Extra scheduler flag, as flag=value. Repeatable. config, leader-elect*, bind-address, secure-port, tls-min-version and tls-cipher-suites are supported; any other is logged as a warning."),
     on(Components, "disable-agent", Bool, "false", "Do not run containerd or the kubelet, and do not register a Node."),
 
     no("rootless", Bool, "false", "running pods requires root; the control plane runs unprivileged without this flag"),

@@ -66,7 +66,8 @@ impl Cri {
         let mut client = Grpc::new(self.runtime.clone());
         client.ready().await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
         let path = PathAndQuery::from_static("/runtime.v1.RuntimeService/CreateContainer");
-        let created = Box::pin(client.unary(request, path, ProstCodec::<Request, pb::Id>::default())).await?;
-        Ok(created.into_inner().id)
+        let began = std::time::Instant::now();
+        let created = Box::pin(client.unary(request, path, ProstCodec::<Request, pb::Id>::default())).await;
+        Ok(crate::metrics::record("create_container", began, created)?.into_inner().id)
     }
 }
