@@ -118,9 +118,7 @@ fn undecodable(raw: &dyn RawObject, error: &serde_json::Error) -> Error {
 impl<K: Object> Cached<K> {
     /// The object, without its `managedFields`.
     pub fn decode(&self) -> Result<K, Error> {
-        let mut object = K::decode(self.json()).map_err(|error| undecodable(&*self.0, &error))?;
-        object.metadata_mut().managed_fields = None;
-        Ok(object)
+        crate::raw::decode_unmanaged(self.json()).map_err(|error| undecodable(&*self.0, &error))
     }
 }
 

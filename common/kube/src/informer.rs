@@ -15,6 +15,7 @@ use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::raw::decode_unmanaged;
 use crate::recovery::{Panicked, recover, recover_sync};
 use crate::{Api, Backoff, Error, Object, ObjectKey, Selector, Task, checkpoint};
 
@@ -165,7 +166,7 @@ impl<K: Object> Reflector<K> {
 
     /// Any break leads to a new list: after a restore the server's resourceVersions may have gone back.
     async fn list_and_watch(&mut self, backoff: &mut Backoff) -> Result<std::convert::Infallible, Error> {
-        let list = self.api.list(&self.selector).await?;
+        let list = self.api.list_with(&self.selector, decode_unmanaged::<K>).await?;
         let mut version = list.resource_version;
         self.replace(list.items, version != checkpoint::RESOURCE_VERSION);
         loop {
@@ -205,7 +206,7 @@ impl<K: Object> Reflector<K> {
         if kind == EventType::Error {
             return Err(Error::from_response(500, object.get().as_bytes()));
         }
-        let object = K::decode(object.get().as_bytes())?;
+        let object = decode_unmanaged::<K>(object.get().as_bytes())?;
         if let Some(newer) = &object.meta().resource_version {
             version.clone_from(newer);
         }
@@ -213,7 +214,7 @@ impl<K: Object> Reflector<K> {
             EventType::Added | EventType::Modified => self.apply(object),
             EventType::Deleted => {
                 self.store.objects.write().remove(&object.key());
-                (self.handler)(Change::Deleted(&stored(object)));
+                (self.handler)(Change::Deleted(&Arc::new(object)));
             }
             EventType::Bookmark | EventType::Error => {}
         }
@@ -222,7 +223,7 @@ impl<K: Object> Reflector<K> {
 
     fn apply(&mut self, mut object: K) {
         (self.transform)(&mut object);
-        let new = stored(object);
+        let new = Arc::new(object);
         let old = self.store.objects.write().insert(new.key(), new.clone());
         match old {
             Some(old) if old.uid() != new.uid() => (self.handler)(Change::Deleted(&old)),
@@ -248,11 +249,6 @@ impl<K: Object> Reflector<K> {
         let _ = self.store.synced.send_replace(Ok(()));
         (self.handler)(Change::Synced);
     }
-}
-
-fn stored<K: Object>(mut object: K) -> Arc<K> {
-    object.metadata_mut().managed_fields = None;
-    Arc::new(object)
 }
 
 #[cfg(test)]

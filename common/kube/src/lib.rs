@@ -32,6 +32,7 @@ pub mod object_cache;
 pub mod ownership;
 pub mod pod;
 pub mod quantity;
+pub mod raw;
 pub mod recovery;
 pub mod resourceclaim;
 pub mod scheduling;

@@ -167,6 +167,15 @@ impl<K: Object> Api<K> {
 
     /// Lists the newest state.
     pub async fn list(&self, selector: &Selector) -> Result<List<K>, Error> {
+        self.list_with(selector, K::decode).await
+    }
+
+    /// The same with another decoder for the items.
+    pub(crate) async fn list_with(
+        &self,
+        selector: &Selector,
+        decode: fn(&[u8]) -> serde_json::Result<K>,
+    ) -> Result<List<K>, Error> {
         #[derive(Deserialize)]
         struct Raw<'a> {
             metadata: ListMeta,
@@ -176,7 +185,7 @@ impl<K: Object> Api<K> {
         let path = format!("{}?{}", self.path, selector.query());
         let body = self.client.send(Request::get(path)).await?;
         let Raw { metadata, items } = serde_json::from_slice(&body)?;
-        let items = items.iter().flatten().map(|item| K::decode(item.get().as_bytes()));
+        let items = items.iter().flatten().map(|item| decode(item.get().as_bytes()));
         Ok(List {
             resource_version: metadata.resource_version.unwrap_or_default(),
             items: items.collect::<Result<_, _>>()?,
@@ -213,6 +222,12 @@ impl<K: Object> Api<K> {
     /// Patches the status of an object.
     pub async fn patch_status(&self, name: &str, patch: &Patch) -> Result<K, Error> {
         self.patch_at(format!("{}/status", self.path_of(name)), patch).await
+    }
+
+    /// The same without decoding the response.
+    pub async fn send_status_patch(&self, name: &str, patch: &Patch) -> Result<(), Error> {
+        let request = patch.request(format!("{}/status", self.path_of(name)));
+        self.client.send(request).await.map(drop)
     }
 
     async fn patch_at(&self, path: String, patch: &Patch) -> Result<K, Error> {
@@ -263,5 +278,16 @@ mod tests {
         get.fail(404, "NotFound");
         let path = server.request().await.request.path;
         assert!(path.ends_with("?fieldSelector=metadata.name%3Da%5C%2Cb%5C%3Dc%26d&"), "{path}");
+    }
+
+    #[tokio::test]
+    async fn the_response_to_a_sent_status_patch_is_not_decoded() {
+        let (client, mut server) = FakeServer::start();
+        let (api, patch) = (Api::<Pod>::namespaced(&client, "a"), Patch::Merge(json!({})));
+        let sent = tokio::spawn(async move { api.send_status_patch("p", &patch).await });
+        let pending = server.request().await;
+        assert_eq!(pending.request.path, "/api/v1/namespaces/a/pods/p/status");
+        pending.answer(json!("no pod"));
+        assert_eq!(sent.await.unwrap(), Ok(()));
     }
 }

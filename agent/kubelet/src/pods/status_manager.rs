@@ -76,9 +76,9 @@ async fn reconcile(context: &Context, informer: &Informer<Pod>, key: &ObjectKey)
         let metadata = ObjectMeta { uid, resource_version, ..ObjectMeta::default() };
         let with = |status| Pod { metadata: metadata.clone(), spec: None, status };
         if let Some(patch) = Patch::between(&with(stored.status.clone()), &with(merged)) {
-            match api.patch_status(&key.name, &patch).await {
+            match api.send_status_patch(&key.name, &patch).await {
                 Err(error) if error.is_not_found() => return Ok(()),
-                patched => drop(patched?),
+                patched => patched?,
             }
         }
     }

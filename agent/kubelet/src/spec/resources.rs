@@ -1,5 +1,6 @@
 //! Requests and limits as cgroup settings. Upstream: `pkg/kubelet/cm/helpers_linux.go` and `pkg/kubelet/qos`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -96,8 +97,10 @@ pub(super) fn of_sandbox(config: &Config, pod: &Pod) -> [pb::LinuxContainerResou
     let of = |requests, limits| {
         linux(config, amount(requests, "cpu"), amount(limits, "cpu"), amount(limits, "memory"))
     };
-    let mut bare = Pod { spec: pod.spec.clone(), ..Pod::default() };
-    let overhead = bare.spec.as_mut().and_then(|spec| spec.overhead.take());
+    let (mut bare, overhead) = (Cow::Borrowed(pod), &spec(pod).overhead);
+    if overhead.is_some() {
+        bare.to_mut().spec.get_or_insert_default().overhead = None;
+    }
     let (requests, limits) = (requests(&bare), limits(&bare));
     [
         of(Some(&requests), Some(&limits)),
