@@ -31,6 +31,11 @@ pub trait Kind: Sync {
     /// Sets the defaults of omitted fields.
     fn set_defaults(&self, object: &mut Value) -> bool;
 
+    /// The same for an object whose spec has its defaults already, as in a status update.
+    fn set_status_defaults(&self, object: &mut Value) -> bool {
+        self.set_defaults(object)
+    }
+
     /// A new object as the field manager is to see it, where that is with more defaults.
     fn as_managed(&self, _object: &Value) -> Option<Value> {
         None
@@ -66,31 +71,35 @@ impl<T: Strategy> Kind for Typed<T> {
     }
 
     fn set_defaults(&self, object: &mut Value) -> bool {
-        edit(object, &T::set_defaults)
+        edit(object, None, &T::set_defaults)
+    }
+
+    fn set_status_defaults(&self, object: &mut Value) -> bool {
+        edit(object, Some(Subresource::Status), &T::set_defaults)
     }
 
     fn as_managed(&self, object: &Value) -> Option<Value> {
         let (set_defaults, mut object) = (T::MANAGED_DEFAULTS?, object.clone());
-        edit(&mut object, &set_defaults).then_some(object)
+        edit(&mut object, None, &set_defaults).then_some(object)
     }
 
     fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
-        edit(object, &|new: &mut T| {
+        edit(object, None, &|new: &mut T| {
             new.prepare_warnings().into_iter().for_each(warn);
             new.prepare_for_create();
         })
     }
 
     fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool {
-        let Ok(old) = decode::<T>(old) else { return false };
-        edit(object, &|new: &mut T| match subresource {
+        let Ok(old) = decode::<T>(old, subresource) else { return false };
+        edit(object, subresource, &|new: &mut T| match subresource {
             None => new.prepare_for_update(&old),
             Some(subresource) => new.prepare_for_subresource(&old, subresource),
         })
     }
 
     fn validate(&self, object: &Value) -> Validated {
-        let new = match decode::<T>(object) {
+        let new = match decode::<T>(object, None) {
             Ok(new) => new,
             Err(error) => return undecodable(&error),
         };
@@ -103,7 +112,7 @@ impl<T: Strategy> Kind for Typed<T> {
     }
 
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Validated {
-        let (new, old) = match (decode::<T>(object), decode::<T>(old)) {
+        let (new, old) = match (decode::<T>(object, subresource), decode::<T>(old, subresource)) {
             (Ok(new), Ok(old)) => (new, old),
             (Err(error), _) | (_, Err(error)) => return undecodable(&error),
         };
@@ -173,16 +182,23 @@ fn undecodable(error: &serde_json::Error) -> Validated {
     validated
 }
 
-fn decode<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
-    decode_unmanaged(object).or_else(|_| decode_repaired(object))
+/// Decodes what a write through a subresource, or of the object itself, reads.
+fn decode<T: Strategy>(object: &Value, subresource: Option<Subresource>) -> Result<T, serde_json::Error> {
+    decode_unmanaged(object, subresource).or_else(|_| decode_repaired(object, subresource))
 }
 
 /// managedFields are most of an object, and no strategy reads them.
-fn decode_unmanaged<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
+fn decode_unmanaged<T: Strategy>(
+    object: &Value,
+    subresource: Option<Subresource>,
+) -> Result<T, serde_json::Error> {
     let fields = object.as_object().ok_or_else(|| serde_json::Error::custom("expected an object"))?;
     let metadata = without_managed_fields(&object["metadata"]);
-    T::deserialize(MapDeserializer::new(fields.iter().map(|(name, value)| match &metadata {
-        Some(metadata) if name == "metadata" => (name.as_str(), metadata),
+    let spec =
+        fields.get("spec").filter(|_| subresource == Some(Subresource::Status)).and_then(T::spec_for_status);
+    T::deserialize(MapDeserializer::new(fields.iter().map(|(name, value)| match (&metadata, &spec) {
+        (Some(metadata), _) if name == "metadata" => (name.as_str(), metadata),
+        (_, Some(spec)) if name == "spec" => (name.as_str(), spec),
         _ => (name.as_str(), value),
     })))
 }
@@ -194,19 +210,22 @@ fn without_managed_fields(metadata: &Value) -> Option<Value> {
     Some(others.map(|(name, value)| (name.clone(), value.clone())).collect())
 }
 
-fn decode_repaired<T: Strategy>(object: &Value) -> Result<T, serde_json::Error> {
+fn decode_repaired<T: Strategy>(
+    object: &Value,
+    subresource: Option<Subresource>,
+) -> Result<T, serde_json::Error> {
     let mut repaired = object.clone();
     skiff_kube::repair(&mut repaired);
     if let Some(fields) = repaired.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
     }
-    decode_unmanaged(&repaired)
+    decode_unmanaged(&repaired, subresource)
 }
 
 /// Changes a JSON object through its struct. Only what `change` changes is written back, since the struct cannot
 /// hold every value that the API accepts.
-fn edit<T: Strategy>(object: &mut Value, change: &dyn Fn(&mut T)) -> bool {
-    let Ok(mut before) = decode::<T>(object) else { return false };
+fn edit<T: Strategy>(object: &mut Value, subresource: Option<Subresource>, change: &dyn Fn(&mut T)) -> bool {
+    let Ok(mut before) = decode::<T>(object, subresource) else { return false };
     let mut after = before.clone();
     change(&mut after);
     if after == before {

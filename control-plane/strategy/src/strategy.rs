@@ -4,6 +4,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use skiff_apimachinery::field::ErrorList;
 use skiff_apimachinery::validation;
 use skiff_kube::meta::ObjectMeta;
@@ -51,6 +52,11 @@ pub(crate) trait Strategy:
 
     /// Removes large fields that an edit left alone from both its sides, which saves encoding them.
     fn drop_unchanged(_before: &mut Self, _after: &mut Self) {}
+
+    /// The part of a spec that the defaults and rules of a status update read; `None` for all of it.
+    fn spec_for_status(_spec: &Value) -> Option<Value> {
+        None
+    }
 
     /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.
     fn prepare_warnings(&self) -> Vec<String> {

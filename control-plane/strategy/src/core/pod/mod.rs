@@ -20,9 +20,11 @@ mod spec;
 mod status;
 #[cfg(test)]
 mod tests;
+mod trim;
 mod update;
 mod warnings;
 
+use serde_json::Value;
 use skiff_kube::core::{Pod, PodSpec, PodTemplate, PodTemplateSpec};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::spec as spec_of;
@@ -54,7 +56,13 @@ impl Strategy for Pod {
     fn drop_unchanged(before: &mut Self, after: &mut Self) {
         if before.spec == after.spec {
             (before.spec, after.spec) = (None, None);
+        } else if let (Some(before), Some(after)) = (&mut before.spec, &mut after.spec) {
+            trim::drop_equal_lists(before, after);
         }
+    }
+
+    fn spec_for_status(spec: &Value) -> Option<Value> {
+        Some(trim::for_status(spec))
     }
 
     fn prepare_for_create(&mut self) {
