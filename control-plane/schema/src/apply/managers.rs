@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{HashMap, HashSet};
 
 /// How many entries of updates an object keeps; older ones become one.
-const UPDATERS_MAX: usize = 10;
+pub(super) const UPDATERS_MAX: usize = 10;
 const OLD_UPDATES: &str = "ancient-changes";
 
 /// Who manages fields. Entries with the same identity are one.

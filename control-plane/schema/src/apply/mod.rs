@@ -11,6 +11,7 @@ mod fields;
 mod last_applied;
 mod managers;
 mod merge;
+mod same_spec;
 mod scale;
 mod set;
 mod shape;
@@ -86,6 +87,14 @@ pub fn track(
     writer: &Writer<'_>,
 ) -> Result<(), ApplyError> {
     check_limits(live, new)?;
+    match live {
+        Some(live) if same_spec::applies(live, new, writer) => same_spec::track(live, new, schema, writer),
+        _ => track_whole(live, new, schema, writer),
+    }
+    check_limits(live, new)
+}
+
+fn track_whole(live: Option<&Value>, new: &mut Value, schema: &Schema, writer: &Writer<'_>) {
     let sent = &new["metadata"]["managedFields"];
     let mut managers = if *sent == json!([{}]) {
         Managers::default()
@@ -101,12 +110,11 @@ pub fn track(
     clear(new);
     // An object that is not tracked stays so, until it is applied.
     if managers.0.is_empty() && live.is_some() {
-        return Ok(());
+        return;
     }
     // The copy is gone before the entries, which are as large, are written.
     update(&live.map_or_else(|| nothing(schema), without_managers), new, schema, writer, &mut managers);
     managers.write(new);
-    check_limits(live, new)
 }
 
 /// Refuses a result beyond the limits, unless an earlier release stored the object so: its finalizers must be
