@@ -41,6 +41,15 @@ pub fn set_allocator_purge(purge: fn()) {
     let _ = PURGE.set(purge);
 }
 
+/// Returns freed memory to the kernel if work outside a request had a very large estimate.
+pub(crate) fn purge_after(memory: usize) {
+    if memory >= PURGES
+        && let Some(purge) = PURGE.get()
+    {
+        purge();
+    }
+}
+
 tokio::task_local! {
     static REQUEST: Arc<Mutex<Account>>;
 }
@@ -129,6 +138,15 @@ pub(crate) fn authorized(writes: bool, flow: Flow) {
     account(|account| {
         if matches!(account.phase, Phase::Unauthorized) {
             (account.phase, account.flow) = (Phase::Inline { writes }, flow);
+        }
+    });
+}
+
+/// Declares that the current request writes nothing, whatever its verb, so that it does not wait for heavy writes.
+pub(crate) fn read_only() {
+    account(|account| {
+        if let Phase::Inline { writes } = &mut account.phase {
+            *writes = false;
         }
     });
 }
@@ -321,5 +339,16 @@ mod tests {
         has_begun.await.unwrap();
         left.abort();
         assert_ne!(thread_after(WRITES.size()).await, thread::current().id());
+    }
+
+    #[tokio::test]
+    async fn a_read_only_request_does_not_wait_for_heavy_writes() {
+        let _writing = WRITES.acquire(Flow::default(), WRITES.size()).await.unwrap();
+        let request = run(async {
+            authorized(true, Flow::default());
+            read_only();
+            reserve(INLINE).await
+        });
+        request.await.unwrap().unwrap();
     }
 }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::{Cache, Change};
 use crate::error::{Error, Result};
+use crate::offload;
 use crate::storage::{ContinueToken, Stored, key_prefix, prefix_end};
 
 /// Delay before relisting after a storage error.
@@ -129,7 +130,7 @@ async fn watch_from(cache: &Arc<Cache>, revision: i64, mut keys: watch::Receiver
                 let is_large = pairs(&mut events).any(|kv| kv.value.len() > LARGE_BYTES);
                 let changes = if is_large {
                     let cache = cache.clone();
-                    tokio::task::spawn_blocking(move || read(&cache, &events))
+                    tokio::task::spawn_blocking(move || read_large(&cache, &events))
                         .await
                         .map_err(Error::internal)?
                 } else {
@@ -170,6 +171,16 @@ fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
             newest.insert(key.clone(), change.after.clone());
             changes.push((key, change));
         }
+    }
+    changes
+}
+
+/// The same on a thread of its own, whose freed memory the watchers that decode the objects next cannot reuse.
+fn read_large(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
+    let changes = read(cache, events);
+    let values = events.iter().filter_map(|event| event.kv.as_ref()).map(|kv| &kv.value);
+    if let Some(largest) = values.max_by_key(|value| value.len()) {
+        offload::purge_after(offload::read_weight(largest));
     }
     changes
 }

@@ -30,8 +30,8 @@ impl Change {
         event: &Event,
         before: Option<Arc<Stored>>,
     ) -> (Change, Option<Error>) {
-        let read = |kv| Stored::read(resource, kv).map(Arc::new);
-        let before = before.or_else(|| read(event.prev_kv.as_ref()?).ok());
+        let before = before.or_else(|| Stored::read(resource, event.prev_kv.as_ref()?).ok().map(Arc::new));
+        let read = |kv| Stored::read_after(resource, kv, before.as_deref()).map(Arc::new);
         let (after, error) = match event.kv.as_ref().filter(|_| event.r#type() == EventType::Put).map(read) {
             Some(Ok(after)) => (Some(after), None),
             Some(Err(error)) => (None, Some(error)),

@@ -3,13 +3,16 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/handlers/patch.go`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 use skiff_apimachinery::limits;
+use skiff_kube::metadata::PartialObjectMetadata;
 use skiff_schema::decode::Document;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
+use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{RequestContext, Target, metadata, subresource};
 use crate::error::{Cause, Error, Result};
@@ -56,6 +59,19 @@ impl Change {
         Change::Edit(Edit(Arc::new(edit)))
     }
 
+    /// Fails a change to an outdated resourceVersion as [`Change::of`] would, before the object is decoded.
+    pub(super) fn check_current(&self, target: &Target, kv: &KeyValue) -> Result<()> {
+        let (Change::Replace(body) | Change::Merge(body)) = self else { return Ok(()) };
+        let (expected, current) =
+            (object::text(body, "metadata.resourceVersion"), kv.mod_revision.to_string());
+        if matches!(expected, "" | "0") || expected == current {
+            return Ok(());
+        }
+        let Ok(stored) = serde_json::from_slice::<PartialObjectMetadata>(&kv.value) else { return Ok(()) };
+        let metadata = json!({ "name": target.name, "uid": stored.metadata.uid, "resourceVersion": current });
+        check_expected(target, &json!({ "metadata": metadata }), body)
+    }
+
     /// Applies the change to the target's view of `live`.
     pub(super) fn of(
         &self,
@@ -64,7 +80,12 @@ impl Change {
         live: &Value,
         schema: &Schema,
     ) -> Result<Value> {
-        let view = target.view_for_update(live);
+        let view = match self {
+            Change::Merge(patch) | Change::Strategic(patch) if is_status_patch(target, patch) => {
+                Cow::Owned(status_view(live))
+            }
+            _ => target.view_for_update(live),
+        };
         let patched = match self {
             Change::Edit(Edit(edit)) => {
                 let mut edited = view.into_owned();
@@ -103,6 +124,25 @@ impl Change {
             _ => Value::Null,
         }
     }
+}
+
+/// Whether a patch is for the `status` subresource, and names nothing outside the [`status_view`].
+fn is_status_patch(target: &Target, patch: &Value) -> bool {
+    target.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Status)
+        && patch.get("spec").is_none()
+        && patch["metadata"].get("managedFields").is_none()
+}
+
+/// A copy without the spec and the managedFields, both of which a status update takes from the live object.
+fn status_view(live: &Value) -> Value {
+    fn without(object: &Value, omitted: &[&str]) -> Map<String, Value> {
+        let kept =
+            object.as_object().into_iter().flatten().filter(|(name, _)| !omitted.contains(&name.as_str()));
+        kept.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+    let mut view = without(live, &["metadata", "spec"]);
+    view.insert("metadata".to_owned(), Value::Object(without(&live["metadata"], &["managedFields"])));
+    Value::Object(view)
 }
 
 /// Server-side applies a configuration to `live`, or creates the object from it.
@@ -176,6 +216,52 @@ fn refusal(target: &Target, error: PatchError) -> Error {
                 "Invalid",
                 format!("the patch cannot be applied to {what} {:?}: {message}", target.name),
             )
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resource::Registry;
+
+    fn pod_status() -> (Target, Value) {
+        let target = Target::builtin(&Registry::builtin(), "", "pods", "a", "p").unwrap();
+        let pod = json!({
+            "metadata": {"name": "p", "uid": "u", "resourceVersion": "7", "managedFields": [{"manager": "m"}]},
+            "spec": {"containers": [{"name": "c"}]},
+            "status": {"phase": "Pending", "reason": "r"},
+        });
+        (target.with_subresource("status"), pod)
+    }
+
+    #[test]
+    fn a_status_patch_copies_neither_the_spec_nor_the_managed_fields() {
+        let ((target, live), patch) = (pod_status(), json!({"status": {"phase": "Running"}}));
+        for change in [Change::Merge(patch.clone()), Change::Strategic(patch)] {
+            let changed =
+                change.of(&RequestContext::server(), &target, &live, &target.schema().unwrap()).unwrap();
+            assert!(
+                changed["spec"]["containers"].is_null() && changed["metadata"]["managedFields"].is_null()
+            );
+            let merged = target.merge_into(changed, &live);
+            assert_eq!(merged["spec"], live["spec"]);
+            assert_eq!(merged["status"], json!({"phase": "Running", "reason": "r"}));
+        }
+    }
+
+    #[test]
+    fn an_outdated_change_gets_the_same_conflict_before_the_object_is_decoded() {
+        let (target, live) = pod_status();
+        let kv = KeyValue { value: live.to_string().into(), mod_revision: 7, ..KeyValue::default() };
+        for (uid, version) in [("u", "7"), ("", ""), ("", "0"), ("u", "6"), ("", "6"), ("other", "6")] {
+            let body = json!({"metadata": {"uid": uid, "resourceVersion": version}});
+            for change in [Change::Merge(body.clone()), Change::Replace(body)] {
+                let early = change.check_current(&target, &kv).err().map(|error| error.to_string());
+                let late = change.of(&RequestContext::server(), &target, &live, &target.schema().unwrap());
+                assert_eq!(early.is_some(), version == "6");
+                assert_eq!(early, late.err().map(|error| error.to_string()));
+            }
         }
     }
 }

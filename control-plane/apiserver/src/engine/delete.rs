@@ -123,6 +123,7 @@ impl Engine {
         kv: &KeyValue,
     ) -> Result<Result<Deleted, Option<KeyValue>>> {
         let resource = &target.resource;
+        self.wait_for_decoded(resource, std::slice::from_ref(kv)).await;
         let live = self.live(target, kv)?;
         metadata::check_expected(resource, &live, &options.uid, &options.version)?;
         // An eviction has been admitted as such.
@@ -154,6 +155,8 @@ impl Engine {
         if is_same(&waiting, &live) {
             return Ok(Ok(Deleted { answer: live, gone: false, revision: at }));
         }
+        // The watch cache decodes the result meanwhile.
+        drop(live);
         let stored = storage_version::stored(resource, waiting);
         let mut revision = at;
         if !ctx.dry_run {

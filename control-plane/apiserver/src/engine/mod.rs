@@ -115,10 +115,28 @@ fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Val
 
 /// Whether two objects are semantically equal.
 fn is_same(one: &Value, other: &Value) -> bool {
-    // Most writes change something, which is found without the copies that `essence` makes.
+    // Most writes change the status or the metadata, which are smaller than the spec.
     is_equal_except(&one["metadata"], &other["metadata"], &["resourceVersion", "managedFields"])
-        && is_equal_except(one, other, &["metadata"])
-        && crate::object::essence(one) == crate::object::essence(other)
+        && one.get("status") == other.get("status")
+        && is_equal_except(one, other, &["metadata", "status"])
+        && has_same_managers(one, other)
+}
+
+/// Whether managedFields are equal but for their times, and the order that follows from those.
+fn has_same_managers(one: &Value, other: &Value) -> bool {
+    fn sorted(entries: &[Value]) -> Vec<&Value> {
+        let identity = ["manager", "operation", "apiVersion", "subresource"];
+        let mut entries: Vec<&Value> = entries.iter().collect();
+        entries.sort_by(|a, b| identity.map(|key| a[key].as_str()).cmp(&identity.map(|key| b[key].as_str())));
+        entries
+    }
+    match (one["metadata"].get("managedFields"), other["metadata"].get("managedFields")) {
+        (Some(Value::Array(one)), Some(Value::Array(other))) if one.len() == other.len() => sorted(one)
+            .into_iter()
+            .zip(sorted(other))
+            .all(|(one, other)| is_equal_except(one, other, &["time"])),
+        (one, other) => one == other,
+    }
 }
 
 /// Whether two JSON objects are equal in all other fields.
@@ -127,4 +145,31 @@ fn is_equal_except(one: &Value, other: &Value, ignored: &[&str]) -> bool {
     let counts = |name: &&String| !ignored.contains(&name.as_str());
     one.keys().filter(counts).count() == other.keys().filter(counts).count()
         && one.iter().filter(|(name, _)| counts(name)).all(|(name, value)| other.get(name) == Some(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::is_same;
+    use crate::object::essence;
+
+    #[test]
+    fn objects_are_the_same_if_their_essence_is() {
+        let objects = [
+            json!({"metadata": {}}),
+            json!({"metadata": {"resourceVersion": "1"}}),
+            json!({"metadata": {}, "status": null}),
+            json!({"metadata": {}, "spec": {}}),
+            json!({"metadata": {"managedFields": [{"manager": "a"}]}}),
+            json!({"metadata": {"managedFields": [{"manager": "a", "fieldsV1": {}}]}}),
+            json!({"metadata": {"managedFields": [{"manager": "a", "time": "1"}, {"manager": "b"}]}}),
+            json!({"metadata": {"managedFields": [{"manager": "b"}, {"manager": "a", "time": "2"}]}}),
+        ];
+        for one in &objects {
+            for other in &objects {
+                assert_eq!(is_same(one, other), essence(one) == essence(other), "{one} {other}");
+            }
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! Upstream: `Store.Get` and `Store.List`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
@@ -19,6 +20,9 @@ use crate::storage::{ContinueToken, Stored, key_prefix};
 const SCAN_PAGE_SIZE: usize = 500;
 /// A page of a paginated list ends at this fraction of the budget for responses, even below its `limit`.
 const PAGE_DIVISOR: usize = 8;
+/// A request for an object of this size waits at most so long for the watch cache to decode it.
+const SHARED_DECODE_BYTES: usize = 512 << 10;
+const SHARED_DECODE_WAIT: Duration = Duration::from_secs(1);
 
 /// The combined meaning of `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,12 +129,25 @@ impl Engine {
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
         let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         self.caches.to_served_version(resource, [&mut kv]).await?;
+        self.wait_for_decoded(resource, std::slice::from_ref(&kv)).await;
         self.decode(resource, &target.key(), &kv).map(Arc::unwrap_or_clone)
     }
 
     /// The object that a write starts from, in the served version.
     pub(super) fn live(&self, target: &Target, kv: &KeyValue) -> Result<Value> {
         Ok(served(&target.resource, self.decode(&target.resource, &target.key(), kv)?.value()?))
+    }
+
+    /// Lets the watch cache finish large objects that were just written, which saves decoding them a second time.
+    pub(super) async fn wait_for_decoded(&self, resource: &Resource, pairs: &[KeyValue]) {
+        let newest =
+            pairs.iter().filter(|kv| kv.value.len() >= SHARED_DECODE_BYTES).map(|kv| kv.mod_revision).max();
+        if let Some(revision) = newest
+            && resource.custom.is_none()
+            && let Some(cache) = self.caches.filled(resource)
+        {
+            let _ = tokio::time::timeout(SHARED_DECODE_WAIT, cache.wait_for_revision(revision)).await;
+        }
     }
 
     /// Decodes what storage returned for a key, unless the watch cache has decoded that revision already.
@@ -140,7 +157,7 @@ impl Engine {
             (resource.custom.is_none() && kv.value.starts_with(b"{")).then(|| self.caches.filled(resource));
         match cache.flatten().and_then(|cache| cache.known(key)) {
             Some(cached) if cached.revision == kv.mod_revision => Ok(cached),
-            _ => Stored::read(resource, kv).map(Arc::new),
+            other => Stored::read_after(resource, kv, other.as_deref()).map(Arc::new),
         }
     }
 
@@ -193,6 +210,7 @@ impl Engine {
             };
             let mut page = self.storage.page(storage_prefix(resource)?, &part, &position, wanted).await?;
             self.caches.to_served_version(resource, &mut page.pairs).await?;
+            self.wait_for_decoded(resource, &page.pairs).await;
             if let ResourceVersionMatch::NotOlderThan(asked) = query.version
                 && page.revision < asked
             {

@@ -3,6 +3,7 @@
 //! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
 use serde_json::Value;
+use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{
@@ -106,6 +107,8 @@ impl Engine {
         kv: &KeyValue,
     ) -> Result<UpdateOutcome> {
         let resource = &target.resource;
+        change.check_current(target, kv)?;
+        self.wait_for_decoded(resource, std::slice::from_ref(kv)).await;
         let mut live = self.live(target, kv)?;
         let subresource = target.part.as_ref().map(|part| part.part);
         let mut new = match subresource {
@@ -131,7 +134,10 @@ impl Engine {
             && !self.needs_migration(target).await?
             && !self.storage.is_stale(storage_prefix(&target.resource)?, &target.key()).await?;
         let tried = match is_unchanged {
-            true => Ok(UpdateOutcome::Done(target.view(&live))),
+            true => {
+                drop(new);
+                Ok(UpdateOutcome::Done(target.view(&live)))
+            }
             false => {
                 // The watch cache decodes the result meanwhile, and only a Service has allocations to release.
                 if resource.builtin() != "Service" {
@@ -170,9 +176,8 @@ impl Engine {
             target.merge_into(changed, live)
         };
         metadata::preserve_immutable(&mut new, live)?;
-        resource.set_defaults(&mut new);
         let schema = &resource.schema()?;
-        let mut new = normalize(new, schema)?;
+        let mut new = defaulted(target, new, schema)?;
         // A Binding was admitted as such, and has no field manager.
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
             return Ok(new);
@@ -267,6 +272,24 @@ impl Engine {
             Outcome::Changed(now) => UpdateOutcome::Again(now),
         })
     }
+}
+
+/// Sets defaults and normalizes. Status updates and Bindings bring a stored spec, which needs less of both.
+fn defaulted(target: &Target, mut new: Value, schema: &Schema) -> Result<Value> {
+    let mut stored_spec = None;
+    match target.part.as_ref().map(|part| part.part) {
+        Some(SubresourceKind::Status) if target.resource.custom.is_none() => {
+            target.resource.set_status_defaults(&mut new);
+            stored_spec = new.get_mut("spec").and_then(Value::as_object_mut).map(std::mem::take);
+        }
+        Some(SubresourceKind::Binding) => target.resource.set_status_defaults(&mut new),
+        _ => target.resource.set_defaults(&mut new),
+    }
+    let mut new = normalize(new, schema)?;
+    if let Some(spec) = stored_spec {
+        new["spec"] = Value::Object(spec);
+    }
+    Ok(new)
 }
 
 /// Whether a terminating object has no finalizers and no grace period left.

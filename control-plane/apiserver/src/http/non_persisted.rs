@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use crate::admission::NodeRestriction;
 use crate::error::{Error, Result};
-use crate::object;
 use crate::request::{RequestContext, Target};
 use crate::resource::SubresourceKind;
 use crate::server::ApiServer;
+use crate::{object, offload};
 
 impl ApiServer {
     /// Handles a POST whose body is acted on and not stored.
@@ -30,6 +30,8 @@ impl ApiServer {
         }
         match part {
             Some(SubresourceKind::Token) => {
+                // The bound pod may be large, and its status is being written while its volumes are set up.
+                offload::read_only();
                 NodeRestriction::admit_token_request(
                     &self.engine,
                     &self.registry,

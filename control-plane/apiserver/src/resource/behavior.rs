@@ -59,15 +59,26 @@ impl Resource {
         }
     }
 
+    /// The same for an object whose spec has its defaults already.
+    pub(crate) fn set_status_defaults(&self, object: &mut Value) {
+        match self.typed() {
+            Some(kind) => drop(kind.set_status_defaults(object)),
+            None => self.set_defaults(object),
+        }
+    }
+
     /// Gives a built-in object in its storage version the defaults that it lacks, as one that an earlier release
     /// or K3s wrote may.
-    pub(crate) fn default_stored(&self, object: &mut Value) {
+    pub(crate) fn default_stored(&self, object: &mut Value, is_spec_defaulted: bool) {
         let Some(storage) = &self.storage else { return };
         let (group, version) = storage.api_version.split_once('/').unwrap_or(("", &storage.api_version));
         let Ok(schema) = schema(group, version, &self.kind) else { return };
-        if skiff_strategy::lookup(group, version, &self.kind).is_some_and(|kind| kind.set_defaults(object))
-            && let Ok(normal) = normalize(object.clone(), schema)
-        {
+        let has_changed = match skiff_strategy::lookup(group, version, &self.kind) {
+            Some(kind) if is_spec_defaulted => kind.set_status_defaults(object),
+            Some(kind) => kind.set_defaults(object),
+            None => false,
+        };
+        if has_changed && let Ok(normal) = normalize(object.clone(), schema) {
             *object = normal;
         }
         skiff_schema::protobuf::nullify_empty(object, schema);

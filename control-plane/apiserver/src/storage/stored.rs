@@ -9,12 +9,16 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use serde_json::Value;
 use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
+use skiff_kube::raw::{self, Spans};
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::codec;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
+
+/// The levels around `managedFields` in a response: a list, its items, the object and its metadata.
+const AROUND_MANAGERS: usize = 4;
 
 /// An object at a revision.
 #[derive(Debug, Clone)]
@@ -61,8 +65,37 @@ impl Stored {
     /// # Errors
     /// 500, naming the key, if it is unreadable.
     pub fn read(resource: &Resource, kv: &KeyValue) -> Result<Stored> {
+        Stored::read_after(resource, kv, None)
+    }
+
+    /// The same, given another revision of the object. Of a large object, the managedFields are copied as text, and
+    /// a spec that `previous` has too is known to have its defaults.
+    pub(crate) fn read_after(
+        resource: &Resource,
+        kv: &KeyValue,
+        previous: Option<&Stored>,
+    ) -> Result<Stored> {
+        let text: &[u8] = &kv.value;
+        let spans = Spans::of_large(text);
+        let is_spec_defaulted = spans.spec.zip(previous).is_some_and(|(spec, previous)| {
+            Spans::of(&previous.json).spec.is_some_and(|known| previous.json[known] == text[spec])
+        });
+        if let Some(managers) = spans.managed_fields.filter(|span| is_plain(&text[span.clone()])) {
+            // Normalization would drop an empty list.
+            let stored =
+                Stored::decode(resource, kv, &raw::replace(text, &managers, b"[{}]"), is_spec_defaulted)?;
+            if let Some(placeholder) = Spans::of(&stored.json).managed_fields {
+                let json = Bytes::from(raw::replace(&stored.json, &placeholder, &text[managers]));
+                return Ok(Stored { json, ..stored });
+            }
+        }
+        Stored::decode(resource, kv, text, is_spec_defaulted)
+    }
+
+    /// Decodes `text` as the value of `kv`.
+    fn decode(resource: &Resource, kv: &KeyValue, text: &[u8], is_spec_defaulted: bool) -> Result<Stored> {
         let unreadable = |problem: codec::DecodeError| Error::unreadable(&kv.key, problem.to_string());
-        let mut value = codec::parse(&kv.value).map_err(unreadable)?;
+        let mut value = codec::parse(text).map_err(unreadable)?;
         if object::text(&value, "metadata.name").is_empty() {
             return Err(Error::unreadable(&kv.key, "it is not an object with a name"));
         }
@@ -71,7 +104,7 @@ impl Stored {
         } else {
             drop_deep_managers(&mut value);
             value = codec::to_storage_version(resource, value).map_err(unreadable)?;
-            resource.default_stored(&mut value);
+            resource.default_stored(&mut value, is_spec_defaulted);
         }
         Stored::new(resource, value, kv.mod_revision)
     }
@@ -168,9 +201,10 @@ impl Stored {
     /// # Errors
     /// As [`Stored::value`].
     pub fn at(&self, revision: i64) -> Result<Stored> {
-        let mut value = self.value()?;
-        object::set(&mut value, "resourceVersion", Some(revision.to_string().into()))?;
-        Ok(Stored { revision, json: serialize(&value)?, ..self.clone() })
+        let span = Spans::of(&self.json).resource_version;
+        let span = span.ok_or_else(|| Error::internal("a decoded object has no resourceVersion"))?;
+        let json = raw::replace(&self.json, &span, format!("\"{revision}\"").as_bytes());
+        Ok(Stored { revision, json: json.into(), ..self.clone() })
     }
 
     /// Whether it refers to an object. `list` gives all that it refers to, and is called once: a node asks for each
@@ -199,11 +233,96 @@ fn serialize(value: &Value) -> Result<Bytes> {
 
 /// Drops entries of `managedFields` that an earlier release accepted and that a node cannot read within a list.
 fn drop_deep_managers(object: &mut Value) {
-    /// A list, its items, the object, its metadata, and the entries.
-    const AROUND: usize = 5;
     let managers = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields"));
     if let Some(Value::Array(managers)) = managers {
-        managers
-            .retain(|entry| Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(entry, AROUND).is_ok());
+        managers.retain(|entry| {
+            Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(entry, AROUND_MANAGERS + 1).is_ok()
+        });
+    }
+}
+
+/// Whether well-formed managedFields can be served without being decoded: they are not too deep, and have no
+/// whitespace, which could split a watch event, and no number, escape or reserved key that may not parse.
+fn is_plain(managers: &[u8]) -> bool {
+    let (mut depth, mut is_string, mut is_escaped) = (AROUND_MANAGERS, false, false);
+    for byte in managers {
+        match *byte {
+            b'u' if is_escaped => return false,
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_string = !is_string,
+            b'$' => return false,
+            _ if is_string => {}
+            b'{' | b'[' if depth < ENVELOPE_DEPTH => depth += 1,
+            b'}' | b']' => depth -= 1,
+            b',' | b':' => {}
+            _ => return false,
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::resource::Registry;
+
+    /// A large pod without its defaults.
+    fn pod(fields: &str) -> KeyValue {
+        let container = json!({"name": "c", "args": ["x".repeat(64 << 10)], "ports": [{"containerPort": 1}]});
+        let metadata = json!({"name": "p", "managedFields": [{"manager": "m", "fieldsV1": "FIELDS"}]});
+        let pod = json!({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": {"containers": [container]}});
+        KeyValue {
+            value: pod.to_string().replace("\"FIELDS\"", fields).into(),
+            mod_revision: 9,
+            ..KeyValue::default()
+        }
+    }
+
+    #[test]
+    fn managed_fields_are_copied_only_where_decoding_gives_the_same() {
+        let pods = Registry::builtin().get("", "v1", "pods").unwrap().clone();
+        let nested =
+            |levels: usize| format!("{}{{}}{}", r#"{"f:a":"#.repeat(levels - 1), "}".repeat(levels - 1));
+        let (deepest, too_deep) = (nested(121), nested(122));
+        for (fields, is_copied) in [
+            (r#"{"k:{\"name\":\"a ]\\\\\"}":{".":{}}}"#, true),
+            (deepest.as_str(), true),
+            (too_deep.as_str(), false),
+            ("{\"f:a\":\n{}}", false),
+            (r#"{"f:\ud800":{}}"#, false),
+            (r#"{"f:a":1e999}"#, false),
+            (r#"{"$serde_json::private::RawValue":{}}"#, false),
+        ] {
+            let kv = pod(fields);
+            let managers = Spans::of_large(&kv.value).managed_fields.unwrap();
+            assert_eq!(is_plain(&kv.value[managers]), is_copied, "{fields}");
+            let [read, decoded] = [Stored::read(&pods, &kv), Stored::decode(&pods, &kv, &kv.value, false)]
+                .map(|stored| stored.ok().map(|stored| stored.json));
+            assert!(read == decoded && (read.is_some() || !is_copied), "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_previous_revision_withholds_no_default() {
+        let pods = Registry::builtin().get("", "v1", "pods").unwrap().clone();
+        let first = Stored::read(&pods, &pod("{}")).unwrap();
+        let mut next = Stored::read_after(&pods, &pod("{}"), Some(&first)).unwrap().value().unwrap();
+        assert_eq!(next["spec"]["containers"][0]["ports"][0]["protocol"], "TCP");
+        next["status"] = json!({"podIP": "10.0.0.1"});
+        let kv = KeyValue { value: next.to_string().into(), ..KeyValue::default() };
+        let read = Stored::read_after(&pods, &kv, Some(&first)).unwrap().value().unwrap();
+        assert_eq!(read["status"]["podIPs"], json!([{"ip": "10.0.0.1"}]));
+        assert_eq!(read["spec"], next["spec"]);
+    }
+
+    #[test]
+    fn a_deletion_event_differs_only_in_its_resource_version() {
+        let stored = Stored::read(Registry::builtin().get("", "v1", "pods").unwrap(), &pod("{}")).unwrap();
+        let mut expected = stored.value().unwrap();
+        expected["metadata"]["resourceVersion"] = "10".into();
+        assert_eq!(stored.at(10).unwrap().value().unwrap(), expected);
     }
 }
