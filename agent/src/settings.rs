@@ -140,6 +140,11 @@ async fn fetch<T: DeserializeOwned>(identity: &Identity) -> T {
     loop {
         match identity.settings().await {
             Ok(settings) => return settings,
+            // The request has the node's certificate, and no token.
+            Err(JoinError::WrongToken) if !std::mem::replace(&mut logged, true) => {
+                let error = "the server refuses this node's certificate, as after the node's deletion";
+                tracing::warn!(error, "failed to get the cluster configuration; retrying");
+            }
             Err(error) if !std::mem::replace(&mut logged, true) => {
                 tracing::warn!(%error, "failed to get the cluster configuration; retrying");
             }

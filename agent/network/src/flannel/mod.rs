@@ -123,8 +123,8 @@ pub async fn run(
     };
     tokio::select! {
         never = overlay.run(nodes, peer_problems) => never,
-        never = node::publish(api, nodes, &name, published) => never,
-        never = probe::run(probed, report) => never,
+        never = node::publish(api.clone(), nodes, &name, published) => never,
+        never = probe::run(probed, report, &api, &name) => never,
     }
 }
 

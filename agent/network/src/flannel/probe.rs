@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use skiff_kube::Api;
+use skiff_kube::core::Node;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -23,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(20);
 /// How long an answer may take.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a report waits for the API server to confirm that this node still exists.
+const API_TIMEOUT: Duration = Duration::from_secs(5);
 /// Probes in a row that must agree.
 const STRIKES: u32 = 3;
 /// Longer than a Node stays Ready after its agent has stopped.
@@ -159,10 +163,12 @@ impl State {
         }
     }
 
-    async fn probe(&mut self) -> io::Result<()> {
+    async fn probe(&mut self, api: &Api<Node>, node: &str) -> io::Result<()> {
         let (outcome, failed) = (self.target.probe().await?, self.problem.is_some());
         if self.note(outcome) && self.problem.is_none() {
-            self.problem = Some(self.target.problem(outcome).await?);
+            if !is_deleted(api.get(node)).await {
+                self.problem = Some(self.target.problem(outcome).await?);
+            }
         } else if failed && outcome == Outcome::Fine {
             info!(node = self.target.name, cidr = %self.target.cidr, "the peer answers over the overlay again");
         }
@@ -170,10 +176,18 @@ impl State {
     }
 }
 
+/// Whether a read of this node's Node shows that it was deleted, after which peers drop their routes to it. Its
+/// informer may never learn that, because the deletion also revokes its certificate.
+async fn is_deleted(read: impl Future<Output = Result<Node, skiff_kube::Error>>) -> bool {
+    matches!(timeout(API_TIMEOUT, read).await, Ok(Err(error)) if matches!(error.code(), Some(401 | 404)))
+}
+
 /// Probes the Ready ones of `targets`, one at a time, and publishes what is wrong.
 pub(super) async fn run(
     mut targets: watch::Receiver<Vec<Target>>,
     report: watch::Sender<Vec<Problem>>,
+    api: &Api<Node>,
+    node: &str,
 ) -> Infallible {
     let mut states: BTreeMap<IpNet, State> = BTreeMap::new();
     loop {
@@ -193,7 +207,7 @@ pub(super) async fn run(
             biased;
             Ok(()) = targets.changed() => targets.mark_changed(),
             () = sleep_until(due) => {
-                if let Some(state) = next && let Err(error) = state.probe().await {
+                if let Some(state) = next && let Err(error) = state.probe(api, node).await {
                     warn!(%error, "cannot probe peers over the overlay");
                     sleep(INTERVAL * 30).await;
                 }
@@ -226,5 +240,18 @@ mod tests {
         assert_eq!([unknown; 5].map(|outcome| state.note(outcome)), [false; 5]);
         state.streak.2 -= READY_GRACE;
         assert!(state.note(unknown));
+    }
+
+    #[tokio::test]
+    async fn only_a_missing_node_or_a_revoked_certificate_counts_as_a_deletion() {
+        use std::future::ready;
+
+        use skiff_kube::Error;
+
+        for (code, expected) in [(401, true), (404, true), (429, false), (503, false)] {
+            assert_eq!(is_deleted(ready(Err(Error::from_response(code, b"")))).await, expected, "{code}");
+        }
+        assert!(!is_deleted(ready(Err(Error::Transport("refused".to_owned())))).await);
+        assert!(!is_deleted(ready(Ok(Node::default()))).await);
     }
 }
