@@ -91,7 +91,7 @@ impl Link {
     }
 
     pub(super) fn count_failure(&self, kind: &str) {
-        metrics::FAILURES.with_label_values(&[&self.name, kind]).inc();
+        metrics::FAILURES.with_label_values(&[self.name.as_str(), kind]).inc();
     }
 
     fn set(&self, state: State) {
