@@ -27,6 +27,8 @@ const PREFIX: &str = "skiff_restoring_";
 const BAD_NAME: [&str; 2] = ["1059", "1102"];
 /// How long SQLite's own files may stay after the last connection was closed.
 const CLOSING: Duration = Duration::from_secs(10);
+/// MySQL's `ER_CANNOT_CONVERT_STRING`.
+const CANNOT_CONVERT_STRING: &str = "3854";
 /// Time for a statement that moves tables.
 const LIMIT: Duration = Duration::from_secs(3600);
 
@@ -135,15 +137,20 @@ async fn unused(db: &dyn Database) -> Result<()> {
             let mut session = db.session().await?;
             session.query(sql, &[]).await?.first().map_or(Ok(0), |row| row.int(0))
         };
-        match count.await.map_err(|error| store_error(&error))? {
-            0 => return Ok(()),
-            _ if begun.elapsed() < CLOSING => tokio::time::sleep(Duration::from_millis(100)).await,
-            count => {
+        let in_time = begun.elapsed() < CLOSING;
+        match count.await {
+            Ok(0) => return Ok(()),
+            Ok(_) if in_time => {}
+            Ok(count) => {
                 return Err(Error::Other(format!(
                     "{count} server connections are using this database: stop all servers first"
                 )));
             }
+            // MySQL cannot list its sessions while one of them, on any database, runs a statement with binary values.
+            Err(error) if error.code() == Some(CANNOT_CONVERT_STRING) && begun.elapsed() < CLOSING * 2 => {}
+            Err(error) => return Err(store_error(&error)),
         }
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
