@@ -225,23 +225,28 @@ fn segments_of_another_configured_size_are_read() {
 
 #[test]
 fn bytes_of_a_recycled_segment_do_not_pass() {
-    let mut stale = 0;
-    for rounds in 6..18u64 {
-        let disk = SimDisk::new(rounds);
+    for least in 6..18u64 {
+        let disk = SimDisk::new(least);
         let wal = open(&disk).expect("open");
-        for first in (0..rounds).map(|round| round * 40 + 1) {
+        let ends_in_stale_bytes = || {
+            let last = segments(&disk).pop().expect("a segment");
+            has_stale_bytes(&disk.contents(&last).expect("contents"))
+        };
+        // Where a round ends depends on how the writer's thread has batched it.
+        let mut rounds = 0;
+        while rounds < least || !ends_in_stale_bytes() {
+            assert!(rounds < 1000, "the log never ended in a recycled segment");
+            let first = rounds * 40 + 1;
+            rounds += 1;
             append_durably(&wal, (first..first + 40).map(|i| entry(1, i, 900)).collect());
             wal.purge(id(1, first + 38)).expect("purge");
             vote_durably(&wal, b"purged before this");
         }
-        let last = segments(&disk).pop().expect("a segment");
-        stale += u32::from(has_stale_bytes(&disk.contents(&last).expect("contents")));
         let disk = disk.crash();
         drop(wal);
         let wal = open(&disk).expect("open again");
         assert_eq!(read_all(&wal), vec![entry(1, rounds * 40, 900)]);
     }
-    assert!(stale > 2, "{stale} logs ended in a recycled segment");
 }
 
 /// Whether there is anything behind the end of the log and its mark.
