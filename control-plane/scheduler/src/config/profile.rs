@@ -240,8 +240,10 @@ impl Profile {
                     "List" => Some(list),
                     "" | "System" if list.is_empty() => None,
                     _ => {
-                        return Err(args
-                            .invalid("defaultingType", "must be List, or System without defaultConstraints"));
+                        return Err(args.invalid(
+                            "defaultingType",
+                            "must be List, or System without defaultConstraints",
+                        ));
                     }
                 };
             }
