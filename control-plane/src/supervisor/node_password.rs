@@ -20,7 +20,7 @@ use crate::token::random;
 /// The key prefix of the hashes, followed by the node name.
 const PREFIX: &str = "/skiff/node-password/";
 /// Where the API server stores Nodes.
-const NODES: &str = "/registry/minions/";
+pub(super) const NODES: &str = "/registry/minions/";
 /// The delay before restarting a failed watch.
 const WATCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// scrypt's cost for new ones: 16 MiB and about 50 ms.

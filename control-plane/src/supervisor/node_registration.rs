@@ -96,6 +96,10 @@ impl<'a> Registrant<'a> {
         let sequence = match known {
             Some(known) if known.uid.as_ref() == Some(&uid) => known.sequence,
             known => {
+                // Just after a restore the node's cache still has the lost Node, which would then pass for deleted.
+                if !self.has_node(&uid).await? {
+                    return Err(HttpError::unavailable("the datastore has no Node with this UID"));
+                }
                 let sequence = known.map_or(now, |known| now.max(known.sequence.saturating_add(1)));
                 self.write(revision, sequence, Some(uid)).await?;
                 sequence
@@ -132,6 +136,15 @@ impl<'a> Registrant<'a> {
     /// Whether the datastore is older than the node's join: a deletion replaces the password with a revocation.
     async fn is_unknown(&self) -> Result<bool, HttpError> {
         Ok(!self.holds_name().await? && !revocation::was_deleted(self.records, self.name).await?)
+    }
+
+    /// JSON and protobuf both store the UID as text. A Node that is encrypted at rest counts by its name alone.
+    async fn has_node(&self, uid: &str) -> Result<bool, HttpError> {
+        let key = format!("{}{}", node_password::NODES, self.name);
+        let node = self.records.get(&key).await.map_err(|error| HttpError::from_store(&error))?;
+        Ok(node.is_some_and(|node| {
+            node.value.starts_with(b"k8s:enc:") || String::from_utf8_lossy(&node.value).contains(uid)
+        }))
     }
 
     async fn holds_name(&self) -> Result<bool, HttpError> {
@@ -180,6 +193,8 @@ mod tests {
 
     async fn join(records: &Records, password: &str, now: i64) -> Receipt {
         node_password::ensure(records, "a1", password.to_owned()).await.unwrap();
+        let value = format!(r#"{{"metadata":{{"name":"a1","uid":"uid-{now}"}}}}"#);
+        records.change(&[Change::Put(format!("{}a1", node_password::NODES), value.into())]).await.unwrap();
         node(records, password).record(format!("uid-{now}"), now).await.unwrap()
     }
 
@@ -207,6 +222,18 @@ mod tests {
         }
         delete(&restored).await;
         assert!(!node.recover(&receipt).await.unwrap() && !node.holds_name().await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_lost_node_stays_lost_when_it_is_reported_from_a_stale_cache() {
+        let (receipt, with_predecessor) = (join(&in_memory(), "second", 20).await, in_memory());
+        join(&with_predecessor, "first", 10).await;
+        for restored in [in_memory(), with_predecessor] {
+            let node = node(&restored, "second");
+            assert!(node.recover(&receipt).await.unwrap());
+            assert!(node.record("uid-20".to_owned(), 30).await.is_err());
+            assert!(node.recover(&receipt).await.unwrap());
+        }
     }
 
     #[tokio::test]
