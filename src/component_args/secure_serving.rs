@@ -17,27 +17,45 @@ pub(crate) struct SecureServing {
 }
 
 impl SecureServing {
-    /// Takes its flags out of `args`; `None` with `secure-port=0`.
-    pub(super) fn take(component: Component, args: &mut Vec<Arg>) -> Result<Option<SecureServing>, ArgError> {
+    /// Takes its flags out of `args`. `None` with `secure-port=0`, and with an invalid value: that is only a warning,
+    /// because releases without the port start with any.
+    pub(super) fn take(
+        component: Component,
+        args: &mut Vec<Arg>,
+        warnings: &mut Vec<String>,
+    ) -> Option<SecureServing> {
         let port = match component {
             Component::Controllers => 10257,
             Component::Scheduler => 10259,
         };
-        let (mut address, mut tls) = (SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port), TlsArgs::default());
-        for arg in std::mem::take(args) {
-            match arg.name.as_str() {
-                "bind-address" if arg.value.is_empty() => {}
-                "bind-address" => {
-                    address.set_ip(arg.value.parse().map_err(|_| arg.invalid("expected an IP address"))?)
-                }
-                "secure-port" => {
-                    address.set_port(arg.value.parse().map_err(|_| arg.invalid("expected 0 to 65535"))?)
-                }
-                _ if tls.take(&arg)? => {}
-                _ => args.push(arg),
+        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+        let mut serving = SecureServing { component, address, tls: TlsArgs::default() };
+        let mut is_valid = true;
+        args.retain(|arg| match serving.set(arg) {
+            Ok(is_taken) => !is_taken,
+            Err(error) => {
+                warnings.push(format!("{error}; the port of {} stays closed", component.name()));
+                is_valid = false;
+                false
             }
+        });
+        (is_valid && serving.address.port() != 0).then_some(serving)
+    }
+
+    /// Returns whether the argument is one of its flags.
+    fn set(&mut self, arg: &Arg) -> Result<bool, ArgError> {
+        let address = &mut self.address;
+        match arg.name.as_str() {
+            "bind-address" if arg.value.is_empty() => {}
+            "bind-address" => {
+                address.set_ip(arg.value.parse().map_err(|_| arg.invalid("expected an IP address"))?);
+            }
+            "secure-port" => {
+                address.set_port(arg.value.parse().map_err(|_| arg.invalid("expected 0 to 65535"))?);
+            }
+            _ => return self.tls.take(arg),
         }
-        Ok((address.port() != 0).then_some(SecureServing { component, address, tls }))
+        Ok(true)
     }
 }
 
@@ -45,12 +63,13 @@ impl SecureServing {
 mod tests {
     use super::*;
 
-    /// The address, the number of TLS versions, and the number of other flags.
-    fn take(flags: &str) -> Result<Option<String>, ArgError> {
+    /// The address, the number of TLS versions and the number of other flags; and the warnings.
+    fn take(flags: &str) -> (Option<String>, Vec<String>) {
         let mut args: Vec<Arg> =
             flags.split(' ').map(|flag| Arg::parse("kube-scheduler-arg", flag)).collect();
-        let port = SecureServing::take(Component::Scheduler, &mut args)?;
-        Ok(port.map(|port| format!("{} {} {}", port.address, port.tls.versions().len(), args.len())))
+        let mut warnings = Vec::new();
+        let port = SecureServing::take(Component::Scheduler, &mut args, &mut warnings);
+        (port.map(|port| format!("{} {} {}", port.address, port.tls.versions().len(), args.len())), warnings)
     }
 
     #[test]
@@ -60,10 +79,16 @@ mod tests {
             ("secure-port=1 bind-address=:: tls-min-version=VersionTLS13", Some("[::]:1 1 0")),
             ("bind-address=0.0.0.0 secure-port=0", None),
         ] {
-            assert_eq!(take(flags).unwrap().as_deref(), expected);
+            assert_eq!(take(flags), (expected.map(str::to_owned), Vec::new()));
         }
-        for (flag, name) in [("bind-address=host", "bind-address"), ("secure-port=65536", "secure-port")] {
-            assert!(take(flag).unwrap_err().to_string().contains(name));
+    }
+
+    #[test]
+    fn an_invalid_value_is_named_in_a_warning_and_closes_the_port() {
+        for name in ["bind-address", "secure-port", "tls-min-version", "tls-cipher-suites"] {
+            let (port, warnings) = take(&format!("{name}=65536"));
+            assert_eq!((port, warnings.len()), (None, 1), "{name}");
+            assert!(warnings[0].starts_with(&format!("--kube-scheduler-arg {name}: ")), "{warnings:?}");
         }
     }
 }

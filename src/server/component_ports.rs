@@ -26,7 +26,7 @@ pub(super) fn start(
     supervisor: &Port,
     stop: &Stop,
     tasks: &mut JoinSet<()>,
-) -> Result<(), String> {
+) {
     for serving in
         config.controller_manager.ports.iter().filter(|port| config.components.contains(&port.component))
     {
@@ -35,13 +35,6 @@ pub(super) fn start(
             Component::Scheduler => &["leader_election_", "scheduler_"],
         };
         let name = serving.component.name();
-        let listener = match listen(serving.address) {
-            Ok(listener) => listener,
-            Err(error) => {
-                tracing::warn!(%error, "{name} serves no metrics; set bind-address or secure-port in --{name}-arg");
-                continue;
-            }
-        };
         let router = api::with_identity(server.component_router(prefixes));
         let tls = TlsOptions {
             server: Some(KeyFiles {
@@ -54,11 +47,17 @@ pub(super) fn start(
             suites: serving.tls.suites.clone(),
             ..TlsOptions::none()
         };
+        let (tls, listener) = match ServerTls::new(&tls).and_then(|tls| Ok((tls, listen(serving.address)?))) {
+            Ok(opened) => opened,
+            Err(error) => {
+                tracing::warn!(%error, "{name} serves no metrics; see bind-address, secure-port and tls-* of --{name}-arg");
+                continue;
+            }
+        };
         let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        let port = Port { name, router, tls: ServerTls::new(&tls)?, slots, ..supervisor.clone() };
+        let port = Port { name, router, tls, slots, ..supervisor.clone() };
         tasks.spawn(serve(listener, port, stop.clone()));
     }
-    Ok(())
 }
 
 /// As in Go, an unspecified address stands for both IP families, where the host has both.
