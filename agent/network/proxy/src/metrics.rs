@@ -145,8 +145,9 @@ impl Metrics {
         self.conntrack_deleted.with_label_values(&[label(family)]).inc_by(deleted as u64);
     }
 
-    /// Prometheus' text format.
+    /// These and the metrics that every component has, in Prometheus's text format.
     pub(crate) fn encode(&self) -> String {
         TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
+            + skiff_metrics::component::render(&[]).as_str()
     }
 }
