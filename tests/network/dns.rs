@@ -306,8 +306,14 @@ fn dns_answers_beside_others_on_port_53_and_while_other_nodes_and_every_server_a
     }
     node.end("KILL");
     node.host.end(wait_replaced(node, 0), "KILL");
+    let metrics_port = node.host.netns().serve("own", 9153);
     node.start();
     wait_for(&pod, &[api]);
+    drop(metrics_port);
+    eventually("the metrics are served once their port is free", || {
+        let page = node.host.try_script("curl -sS -m 60 http://10.43.0.10:9153/metrics")?;
+        require(page.contains("coredns_dns_requests_total"), page)
+    });
     // Or dropping the namespace waits for the server.
     cluster.lab.plug(&server.host, true);
 }

@@ -95,6 +95,10 @@ fn a_node_reports_the_throttling_and_the_traffic_of_a_pod() {
     let names = "storage_operation_duration_seconds_count volume_manager_total_volumes";
     wait_positive(|| scrape(""), names, &["kubernetes.io/projected"]);
     wait_positive(|| scrape("/slis"), "kubernetes_healthcheck", &["syncloop"]);
+
+    let proxy = || shared::vxlan().agents[0].host.try_script("curl -sS -m 60 http://127.0.0.1:10249/metrics");
+    let names = "kubeproxy_sync_proxy_rules_duration_seconds_count process_cpu_seconds_total rest_client_requests_total";
+    wait_positive(proxy, names, &[]);
 }
 
 #[test]
@@ -119,6 +123,13 @@ fn each_node_is_a_target_of_the_services_that_select_coredns() {
             expect_eq(&found, &nodes)
         });
     }
+    // It is served, but the nodes' addresses keep this one port.
+    let spec = json!({"type": "LoadBalancer", "selector": {"pod": "client"}, "ports": ports});
+    ns.create_object("Service", "other-dns", &json!({"spec": spec}).to_string());
+    eventually("every node serves a load balancer that has port 9153", || {
+        let service = api.get(&ns.path("services/other-dns"))?;
+        expect_eq(items(&service["status"]["loadBalancer"]["ingress"]).len(), nodes.len())
+    });
     ns.run_pod("client", "{}");
     let scrape = |address: &str| {
         let script = format!(

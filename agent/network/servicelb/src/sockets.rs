@@ -12,6 +12,10 @@ use crate::port::{Conflict, Port, Protocol};
 
 type Bound = BTreeMap<Port, IpAddr>;
 
+/// The built-in DNS has it at the addresses of every node, so as a conflict it would leave a Service, such as that of
+/// another CoreDNS, no node for its other ports. The service proxy leaves those addresses to the socket.
+const DNS_METRICS: Port = Port { protocol: Protocol::Tcp, number: 9153 };
+
 /// Follows which of the wanted ports are bound.
 #[derive(Default)]
 pub(crate) struct Sockets {
@@ -61,7 +65,7 @@ fn conflicts(listeners: BTreeSet<Listener>, wanted: &BTreeSet<Port>, addresses: 
         let protocol = Protocol::ALL.into_iter().find(|known| *known as u8 == protocol);
         if let Some(port) = protocol.map(|protocol| Port { protocol, number })
             && wanted.contains(&port)
-            && (address.is_unspecified() || addresses.contains(&address))
+            && (address.is_unspecified() || addresses.contains(&address) && port != DNS_METRICS)
         {
             bound.entry(port).or_insert(address);
         }
