@@ -40,8 +40,8 @@ impl ControllerManagerArgs {
     pub(crate) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, ArgError> {
         let mut args = ControllerManagerArgs::default();
         let (mut own, mut schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
-        args.ports.extend(SecureServing::take(Component::Controllers, &mut own)?);
-        args.ports.extend(SecureServing::take(Component::Scheduler, &mut schedulers)?);
+        args.ports.extend(SecureServing::take(Component::Controllers, &mut own, warnings));
+        args.ports.extend(SecureServing::take(Component::Scheduler, &mut schedulers, warnings));
         let lifetime = value::duration(settings.text("certificate-lifetime")).unwrap_or(Duration::MAX);
         let controllers = leader_election::read(Component::Controllers, &own, warnings, |arg, warnings| {
             match arg.name.as_str() {

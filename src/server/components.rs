@@ -86,7 +86,7 @@ pub(super) async fn start(
     ports.spawn(history.run(stop.receiver()));
     ports.spawn(maintenance::run_snapshots(snapshots, config.snapshot_zone, stop.clone()));
     if let Some(api) = &api {
-        super::component_ports::start(config, pki, api, &port, stop, ports)?;
+        super::component_ports::start(config, pki, api, &port, stop, ports);
     }
     let port_stop = maintenance::stop_after_nodes(supervisor.tunnels.clone(), stop.clone(), ports);
     ports.spawn(supervisor.clone().monitor_readiness(stop.clone()));
