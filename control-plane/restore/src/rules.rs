@@ -72,6 +72,20 @@ pub(crate) fn policy(saved: &Saved, selecting: &HashSet<ObjectKey>) -> Policy {
     }
 }
 
+fn is_of_kubernetes(group: &str) -> bool {
+    !group.contains('.') || group.ends_with(".k8s.io")
+}
+
+/// The resources with data that may have been garbage-collected with an object, and that its controller would
+/// create again empty, or with a new password.
+pub(crate) fn owned_data(owner: &Saved) -> &'static [&'static str] {
+    match owner.group_kind() {
+        ("apps", "StatefulSet") => &["persistentvolumeclaims"],
+        (group, _) if is_of_kubernetes(group) => &[],
+        _ => &["configmaps", "persistentvolumeclaims", "secrets"],
+    }
+}
+
 /// Data comes before whatever would create it again, and what can refuse other objects comes last.
 pub(crate) fn rank(saved: &Saved) -> u8 {
     match saved.group_kind() {
@@ -81,7 +95,7 @@ pub(crate) fn rank(saved: &Saved) -> u8 {
         ("", "Secret" | "ConfigMap" | "PersistentVolumeClaim") => 3,
         ("", "Pod" | "ReplicationController") | ("apps" | "batch", _) => 5,
         ("", "ResourceQuota") | ("admissionregistration.k8s.io", _) => 7,
-        (group, _) if !group.contains('.') || group.ends_with(".k8s.io") => 4,
+        (group, _) if is_of_kubernetes(group) => 4,
         _ => 6,
     }
 }

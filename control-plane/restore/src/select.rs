@@ -3,8 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use skiff_kube::ObjectKey;
-use skiff_kube::api::apps::v1::StatefulSet;
-use skiff_kube::core::Service;
+use skiff_kube::core::{Namespace, Service};
 
 use crate::rules::{self, Policy};
 use crate::{Saved, volumes};
@@ -15,7 +14,7 @@ use crate::{Saved, volumes};
 pub struct Query {
     /// The plural name with the group, such as `deployments.apps`.
     pub resource: &'static str,
-    /// `None` for a cluster-scoped resource.
+    /// `None` for all, and for a cluster-scoped resource.
     pub namespace: Option<String>,
     /// `None` for all.
     pub name: Option<String>,
@@ -38,8 +37,8 @@ impl Selection {
     }
 }
 
-/// Adds the claims that StatefulSets own, and the namespaces, CRDs and volumes of all. An object that was asked for
-/// `by_name` is never left out.
+/// Adds the data that StatefulSets and custom resources own, and the namespaces, CRDs and volumes of all. An object
+/// that was asked for `by_name` is never left out.
 ///
 /// # Errors
 /// Those of `read`.
@@ -56,25 +55,26 @@ pub async fn select<E>(
     };
     let selecting: HashSet<ObjectKey> =
         objects.iter().filter(has_selector).map(|saved| saved.key.clone()).collect();
-    let has_only_sets = objects.iter().all(Saved::is::<StatefulSet>);
+    let is_whole_namespace = objects.iter().any(Saved::is::<Namespace>);
     let with_policy = |saved: Saved| {
         let policy = if by_name { Policy::Restore } else { rules::policy(&saved, &selecting) };
         (saved, policy)
     };
     let mut selection = Selection(objects.into_iter().map(with_policy).collect());
 
-    // A whole namespace has its claims already.
-    if has_only_sets {
-        let claims_of = |set: &Saved| Query {
-            resource: "persistentvolumeclaims",
-            namespace: Some(set.key.namespace.clone()),
-            name: None,
-        };
-        let queries: BTreeSet<Query> = selection.wanted().map(claims_of).collect();
-        let sets: HashSet<String> = selection.wanted().map(|set| set.metadata.uid.clone()).collect();
-        let mut claims = read(queries.into_iter().collect()).await?;
-        claims.retain(|claim| claim.metadata.owners().iter().any(|owner| sets.contains(&owner.uid)));
-        selection.require(claims);
+    if !is_whole_namespace {
+        let owners = || selection.wanted().filter(|owner| !rules::owned_data(owner).is_empty());
+        let mut queries = BTreeSet::new();
+        for owner in owners() {
+            let namespace = owner.resource.namespaced.then(|| owner.key.namespace.clone());
+            for &resource in rules::owned_data(owner) {
+                queries.insert(Query { resource, namespace: namespace.clone(), name: None });
+            }
+        }
+        let uids: HashSet<String> = owners().map(|owner| owner.metadata.uid.clone()).collect();
+        let mut owned = read(queries.into_iter().collect()).await?;
+        owned.retain(|saved| saved.metadata.owners().iter().any(|owner| uids.contains(&owner.uid)));
+        selection.require(owned);
     }
 
     let mut queries = BTreeSet::new();

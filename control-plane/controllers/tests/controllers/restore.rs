@@ -137,6 +137,26 @@ async fn a_restore_that_is_interrupted_after_every_write_ends_with_owners_and_ma
 }
 
 #[tokio::test]
+async fn a_custom_resource_returns_after_the_secrets_that_it_owned() {
+    let cluster = Cluster::idle().await;
+    let metadata = json!({ "namespace": "default", "name": "db", "uid": "1" });
+    let thing = json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata });
+    let secrets = [("owned", controlled_by(&thing)), ("other", json!([]))].map(|(name, owners)| {
+        let metadata =
+            json!({ "namespace": "default", "name": name, "uid": name, "ownerReferences": owners });
+        Saved::new("secrets", json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata })).unwrap()
+    });
+    let read = async |queries: Vec<Query>| -> Result<Vec<Saved>, Infallible> {
+        Ok(queries.iter().filter(|query| query.resource == "secrets").flat_map(|_| secrets.clone()).collect())
+    };
+    let selection =
+        skiff_restore::select(vec![Saved::new("things", thing).unwrap()], true, read).await.unwrap();
+    let planned = Plan::new(client(&cluster), selection, &|_, _| {}).await.unwrap();
+    let order: Vec<String> = planned.steps().iter().filter(|step| step.writes()).map(Step::object).collect();
+    assert_eq!(order, ["secret/owned", "thing.example.com/db"]);
+}
+
+#[tokio::test]
 async fn an_edit_is_undone_unless_the_object_changes_after_the_plan() {
     let (cluster, place) = (Cluster::idle().await, ("", "configmaps", "a"));
     let history = [cluster
