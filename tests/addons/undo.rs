@@ -19,7 +19,8 @@ fn a_namespace_and_an_edit_are_undone_on_three_servers() {
     server.bring_back_the_namespace();
     let stored = server.etcdctl("get /registry/secrets/notes/notes-tls --print-value-only");
     assert!(stored.starts_with("k8s:enc:"), "the Secret is not encrypted at rest");
-    server.undo_an_edit(Server::compact);
+    let output = server.undo_an_edit(Server::compact);
+    assert!(output.contains(", from the archive on top of "), "{output}");
 }
 
 #[test]
@@ -89,21 +90,18 @@ impl Server {
         eventually(&format!("{below} exists"), || self.0.api.get(&format!("{NOTES}/{below}")))
     }
 
-    /// The resourceVersions of the CRD, and of objects in other namespaces.
+    /// The resourceVersions of CRDs, and of objects in other namespaces.
     fn others(&self) -> BTreeMap<String, Value> {
         let listed = self
             .run("kubectl get configmaps,secrets,services,serviceaccounts,notebooks,crds -A -o json")
             .ok();
         let listed: Value = serde_json::from_str(&listed).unwrap();
-        let others = items(&listed["items"]).iter().filter(|object| {
-            object["metadata"]["namespace"] == "default"
-                || object["metadata"]["name"] == "notebooks.example.com"
-        });
+        let others =
+            items(&listed["items"]).iter().filter(|object| object["metadata"]["namespace"] != "notes");
         let version = |object: &Value| {
-            (
-                format!("{} {}", object["kind"], object["metadata"]["name"]),
-                object["metadata"]["resourceVersion"].clone(),
-            )
+            let metadata = &object["metadata"];
+            let name = format!("{} {} {}", object["kind"], metadata["namespace"], metadata["name"]);
+            (name, metadata["resourceVersion"].clone())
         };
         others.map(version).collect()
     }
@@ -142,7 +140,7 @@ impl Server {
         assert_eq!(self.others(), others);
     }
 
-    fn undo_an_edit(&self, meanwhile: fn(&Server)) {
+    fn undo_an_edit(&self, meanwhile: fn(&Server)) -> String {
         let [.., edit, undo] = page();
         let before = self.get("configmaps/notes");
         self.run(&edit).ok();
@@ -150,6 +148,7 @@ impl Server {
         let output = self.run(&undo).ok();
         assert!(output.contains("oops") && output.contains("kubectl-patch"), "{output}");
         assert_eq!(self.get("configmaps/notes")["data"], before["data"]);
+        output
     }
 
     /// Compacts all changes so far, once this server has archived them.
@@ -158,13 +157,8 @@ impl Server {
             self.run("kubectl create configmap marker -o 'jsonpath={.metadata.resourceVersion}'").ok();
         let revision: i64 = marker.trim().parse().unwrap();
         eventually("the edit is archived", || {
-            let listed: Value =
-                serde_json::from_str(&self.run("skiff etcd-snapshot ls -o json").ok()).unwrap();
-            let own = items(&listed["items"])
-                .iter()
-                .filter(|file| file["spec"]["nodeName"] == self.0.server().name());
-            let newest = own.filter_map(|file| file["status"]["revision"].as_i64()).max();
-            require(newest >= Some(revision), format!("{newest:?} of {revision}"))
+            let found = self.run("skiff etcd-snapshot get newest configmap/marker");
+            require(found.code == 0, found.stderr)
         });
         self.etcdctl(&format!("compact {revision}"));
     }
