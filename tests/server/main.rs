@@ -14,6 +14,7 @@ mod failover_settings;
 mod faults;
 mod hardening;
 mod helm;
+mod history;
 mod hosts;
 mod joining;
 mod k3s;
