@@ -65,12 +65,7 @@ impl ControllerManagerArgs {
                 if arg.name != "config" || arg.value.is_empty() || settings.bool("disable-scheduler") {
                     return SCHEDULER.ignore(arg, warnings);
                 }
-                let read = SchedulerConfig::read(arg.value.as_ref());
-                let (config, ignored) = read.map_err(|error| arg.invalid(error))?;
-                for field in ignored {
-                    warnings.push(format!("--{} config: {field} has no effect", arg.flag));
-                }
-                args.scheduler = Arc::new(config);
+                args.scheduler = Arc::new(scheduler_config(arg, warnings));
                 Ok(())
             })?;
         args.elections = vec![(Component::Controllers, controllers), (Component::Scheduler, scheduler)];
@@ -124,6 +119,22 @@ impl ControllerManagerArgs {
     }
 }
 
+/// K3s stops at a bad file. Releases of Skiff did not read it, and their command lines must still start.
+fn scheduler_config(arg: &Arg, warnings: &mut Vec<String>) -> SchedulerConfig {
+    let mut warn = |problem: &str| warnings.push(format!("--{} config={}: {problem}", arg.flag, arg.value));
+    let (config, ignored) = SchedulerConfig::read(arg.value.as_ref()).unwrap_or_else(|error| {
+        warn(&format!("{error}; the scheduler's defaults apply"));
+        Default::default()
+    });
+    for field in ignored {
+        warn(&format!("{field} has no effect"));
+    }
+    if !config.has_default_profile() {
+        warn("no profile is named default-scheduler, so pods without a schedulerName stay pending");
+    }
+    config
+}
+
 fn non_negative(arg: &Arg) -> Result<f64, ArgError> {
     let number = Some(arg.number::<f64>()?).filter(|number| number.is_finite() && *number >= 0.0);
     number.ok_or_else(|| arg.invalid("must be a number of at least 0"))
@@ -155,6 +166,29 @@ mod tests {
         }
         assert_eq!(warnings, [""; 0]);
         Ok(args.hpa)
+    }
+
+    #[test]
+    fn a_bad_scheduler_config_is_warned_of_and_the_defaults_apply() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("scheduler.yaml");
+        let arg = Arg::parse("kube-scheduler-arg", &format!("config={}", path.display()));
+        let head = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
+                    profiles: [{schedulerName: own}]\n";
+        for (rest, problem, is_default) in [
+            (None, "cannot read the file", true),
+            (Some("{"), "defaults apply", true),
+            (Some("percentageOfNodesToScore: 101"), "percentageOfNodesToScore: must be", true),
+            (Some(""), "no profile is named default-scheduler", false),
+        ] {
+            if let Some(rest) = rest {
+                std::fs::write(&path, format!("{head}{rest}")).unwrap();
+            }
+            let mut warnings = Vec::new();
+            assert_eq!(scheduler_config(&arg, &mut warnings).has_default_profile(), is_default);
+            assert_eq!(warnings.len(), 1);
+            assert!(warnings[0].contains("scheduler.yaml") && warnings[0].contains(problem), "{warnings:?}");
+        }
     }
 
     #[test]

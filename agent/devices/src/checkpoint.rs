@@ -39,10 +39,15 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<Checkpoint<T>> {
     Ok(serde_json::from_value(value)?)
 }
 
-fn read<T: DeserializeOwned>(path: PathBuf) -> Result<Option<Checkpoint<T>>, (PathBuf, io::Error)> {
-    match fs::read(&path).and_then(|bytes| decode(&bytes)) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        result => result.map(Some).map_err(|error| (path, error)),
+/// An unreadable file counts as none: plugins register again, and a pod's status names its devices.
+fn read<T: DeserializeOwned>(path: &Path) -> Option<Checkpoint<T>> {
+    match fs::read(path).and_then(|bytes| decode(&bytes)) {
+        Ok(checkpoint) => Some(checkpoint),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "ignoring an unreadable device checkpoint");
+            None
+        }
     }
 }
 
@@ -54,15 +59,14 @@ fn upstream_resources(config: &Config) -> Option<Resources> {
     Some(registered.iter().map(|(name, ids)| (name.clone(), ids.as_array().map_or(0, Vec::len))).collect())
 }
 
-pub(crate) fn load(config: &Config) -> Result<State, (PathBuf, io::Error)> {
+pub(crate) fn load(config: &Config) -> State {
     let mut state = State::default();
-    let own = read::<Resources>(config.root_dir.join(RESOURCES_FILE))?.map(|checkpoint| checkpoint.data);
+    let own = read::<Resources>(&config.root_dir.join(RESOURCES_FILE)).map(|checkpoint| checkpoint.data);
     for (name, count) in own.or_else(|| upstream_resources(config)).unwrap_or_default() {
         state.resources.insert(name, Resource::without_plugin(count));
     }
-    let pods = config.root_dir.join("pods");
-    for entry in fs::read_dir(&pods).map_err(|error| (pods.clone(), error))?.flatten() {
-        let Some(Checkpoint { boot_id, data: mut pod, .. }) = read::<PodRecord>(entry.path().join(POD_FILE))?
+    for entry in fs::read_dir(config.root_dir.join("pods")).into_iter().flatten().flatten() {
+        let Some(Checkpoint { boot_id, data: mut pod, .. }) = read::<PodRecord>(&entry.path().join(POD_FILE))
         else {
             continue;
         };
@@ -79,7 +83,7 @@ pub(crate) fn load(config: &Config) -> Result<State, (PathBuf, io::Error)> {
         }
         state.pods.insert(entry.file_name().to_string_lossy().into_owned(), pod);
     }
-    Ok(state)
+    state
 }
 
 pub(crate) async fn save_pod(context: &Arc<Context>, uid: &str) -> Result<(), Error> {

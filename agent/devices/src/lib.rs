@@ -87,18 +87,15 @@ impl Context {
 }
 
 impl Devices {
-    /// Reads the checkpoints of an earlier run. Blocks.
-    ///
-    /// # Errors
-    /// The path of a checkpoint that cannot be read, and why. Without it, a device could go to two pods.
-    pub fn load(config: Config) -> Result<Devices, (PathBuf, std::io::Error)> {
-        Ok(Devices(Arc::new(Context {
-            state: Mutex::new(checkpoint::load(&config)?),
+    /// Reads the checkpoints of an earlier run, with a warning for each that is unreadable. Blocks.
+    pub fn load(config: Config) -> Devices {
+        Devices(Arc::new(Context {
+            state: Mutex::new(checkpoint::load(&config)),
             disk: Mutex::default(),
             changed: watch::Sender::new(()),
             drivers_changed: tokio::sync::Notify::new(),
             config,
-        })))
+        }))
     }
 
     /// Serves both sockets, and cleans up after plugins and drivers that are gone. Never returns.
@@ -122,6 +119,11 @@ impl Devices {
     /// The resources of the device plugins that have ever registered.
     pub fn capacity(&self) -> Vec<Capacity> {
         self.0.state.lock().resources.iter().map(|(name, resource)| resource.capacity(name)).collect()
+    }
+
+    /// Reserves the devices that the status of a pod without a checkpoint names.
+    pub fn recover(&self, pod: &Pod) {
+        plugins::recover(&mut self.0.state.lock(), pod);
     }
 
     /// Whether a pod has claims, or asks for the resource of a device plugin.

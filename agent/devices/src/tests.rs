@@ -16,6 +16,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use crate::pb::dra::dra_plugin_server::{DraPlugin, DraPluginServer};
+use crate::pb::health::dra_resource_health_server::{DraResourceHealth, DraResourceHealthServer};
 use crate::pb::podresources::pod_resources_lister_client::PodResourcesListerClient;
 use crate::pb::v1beta1::device_plugin_server::{DevicePlugin, DevicePluginServer};
 use crate::pb::v1beta1::registration_client::RegistrationClient;
@@ -23,7 +24,7 @@ use crate::pb::v1beta1::{
     AllocateResponse, Device, DeviceIds, DeviceIdsByContainer, DeviceList, Empty, Options, PreferenceRequest,
     RegisterRequest,
 };
-use crate::pb::{dra, podresources};
+use crate::pb::{dra, health, podresources};
 use crate::{Config, Devices, Error, RunOptions, grpc};
 
 const GPU: &str = "example.com/gpu";
@@ -41,6 +42,7 @@ impl Fake {
 
     fn listen(&self, socket: &Path) -> Task {
         let routes = Routes::new(DevicePluginServer::new(self.clone()))
+            .add_service(DraResourceHealthServer::new(self.clone()))
             .add_service(DraPluginServer::new(self.clone()));
         Task::spawn(grpc::serve_on(UnixListener::bind(socket).unwrap(), routes))
     }
@@ -105,8 +107,31 @@ impl DraPlugin for Fake {
 }
 
 #[tonic::async_trait]
+impl DraResourceHealth for Fake {
+    type NodeWatchResourcesStream = BoxStream<'static, Result<health::HealthList, Status>>;
+
+    async fn node_watch_resources(&self, _: Request<health::Empty>) -> Reply<Self::NodeWatchResourcesStream> {
+        let devices = vec![health::DeviceHealth {
+            device: Some(health::DeviceName::default()),
+            health: health::Health::Unhealthy.into(),
+            timeout_seconds: 3600,
+            message: "é".repeat(600),
+        }];
+        Ok(Response::new(stream::iter([Ok(health::HealthList { devices })]).chain(stream::pending()).boxed()))
+    }
+}
+
+#[tonic::async_trait]
 impl Client for Fake {
-    async fn send(&self, _: skiff_kube::Request) -> Result<bytes::Bytes, skiff_kube::Error> {
+    async fn send(&self, request: skiff_kube::Request) -> Result<bytes::Bytes, skiff_kube::Error> {
+        if let Some((_, name)) = request.path.split_once("/resourceslices/") {
+            self.0.lock().push(format!("{} {name}", request.method));
+            return Ok("{}".into());
+        } else if request.path.contains("/resourceslices?") {
+            let items = ["present", "absent"]
+                .map(|name| json!({ "metadata": { "name": name }, "spec": { "driver": name } }));
+            return Ok(json!({ "metadata": { "resourceVersion": "1" }, "items": items }).to_string().into());
+        }
         let status = json!({
             "allocation": { "devices": { "results": [{ "driver": "example.com" }] } },
             "reservedFor": [{ "uid": "p" }, { "uid": "q" }],
@@ -185,7 +210,7 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     let p =
         pod(root, "p", json!({ "initContainers": asking("init", "1"), "containers": asking("main", "2") }));
     let q = pod(root, "q", json!({ "containers": asking("main", "2") }));
-    let (devices, active) = (Devices::load(config(root, "1")).unwrap(), vec![p.clone()]);
+    let (devices, active) = (Devices::load(config(root, "1")), vec![p.clone()]);
     let _running = Task::spawn(devices.clone().run(Arc::new(move || active.clone())));
     let sockets = ["plugins", "pod-resources"].map(|name| root.join(name).join("kubelet.sock"));
     until(|| sockets.iter().all(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())).await;
@@ -220,8 +245,8 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     assert_eq!(health(), "Unknown");
 
     // A restart needs no plugin; a reboot does.
-    Devices::load(config(root, "1")).unwrap().prepare(&p).await.unwrap();
-    let rebooted = Devices::load(config(root, "2")).unwrap();
+    Devices::load(config(root, "1")).prepare(&p).await.unwrap();
+    let rebooted = Devices::load(config(root, "2"));
     assert!(matches!(rebooted.prepare(&p).await, Err(Error::NoPlugin(_))));
     let _plugin = fake.listen(&root.join("new"));
     let _registered =
@@ -232,11 +257,49 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     assert_eq!(fake.calls(), ["allocate c", "allocate ca"]);
     rebooted.release("p").await.unwrap();
     rebooted.prepare(&q).await.unwrap();
+}
 
-    std::fs::write(root.join("pods/q/skiff-devices.json"), r#"{"version":2}"#).unwrap();
-    assert!(
-        Devices::load(config(root, "2")).is_err_and(|(_, error)| error.to_string().contains("version 2"))
-    );
+#[tokio::test]
+async fn without_readable_checkpoints_a_pod_waits_for_the_devices_in_its_status() {
+    let (dir, fake) = (tempfile::tempdir().unwrap(), Fake::default());
+    let (root, socket) = (dir.path(), dir.path().join("gpu"));
+    let _plugin = fake.listen(&socket);
+    let asking = |count: &str| json!({ "containers": [{ "name": "main", "resources": { "limits": { GPU: count } } }] });
+    let (mut p, q) = (Arc::unwrap_or_clone(pod(root, "p", asking("1"))), pod(root, "q", asking("3")));
+    let held = json!([{ "name": GPU, "resources": [{ "resourceID": "b" }] }]);
+    let status = json!({ "containerStatuses": [{ "name": "main", "allocatedResourcesStatus": held }] });
+    p.status = serde_json::from_value(status).unwrap();
+    for damaged in ["", "\0\0\0", r#"{"version":1,"boot"#, r#"{"version":2}"#] {
+        for file in ["skiff-device-plugins.json", "pods/p/skiff-devices.json"] {
+            std::fs::write(root.join(file), damaged).unwrap();
+        }
+        let devices = Devices::load(config(root, "1"));
+        devices.recover(&p);
+        assert!(matches!(devices.prepare(&p).await, Err(Error::NoPlugin(_))));
+        let mut changes = devices.subscribe();
+        let _registered =
+            crate::plugins::register(&devices.0, GPU.into(), socket.clone(), &["v1beta1".into()]).unwrap();
+        changes.changed().await.unwrap();
+        assert!(matches!(devices.prepare(&q).await, Err(Error::Unavailable { available: 2, .. })));
+        devices.prepare(&p).await.unwrap();
+        assert_eq!(fake.calls(), ["allocate b"]);
+        assert!(Devices::load(config(root, "1")).are_held_by("p"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_slices_of_an_absent_driver_are_deleted() {
+    let (dir, fake) = (tempfile::tempdir().unwrap(), Fake::default());
+    let devices = Devices::load(Config { client: Arc::new(fake.clone()), ..config(dir.path(), "1") });
+    let (socket, context) = (dir.path().join("dra"), devices.0.clone());
+    let _driver = fake.listen(&socket);
+    let _registered =
+        crate::dra::register(&context, "present".into(), socket, &["v1.DRAPlugin".into()]).unwrap();
+    let _wiper = Task::spawn(async move { crate::dra::wipe_slices(&context).await });
+    tokio::time::sleep(Duration::from_secs(29)).await;
+    assert_eq!(fake.calls(), [""; 0]);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(fake.calls(), ["DELETE absent"]);
 }
 
 #[tokio::test]
@@ -252,15 +315,18 @@ async fn a_claim_is_prepared_for_its_first_pod_and_unprepared_after_its_last() {
         crate::dra::register(&devices.0, "example.com".into(), socket.clone(), &["v1.DRAPlugin".into()])
             .unwrap()
     };
-    let devices = Devices::load(config(root, "1")).unwrap();
+    let devices = Devices::load(config(root, "1"));
     assert!(matches!(devices.prepare(&p).await, Err(Error::NoDriver(_))));
     assert!(!devices.are_held_by("p"));
     let _driver = (fake.listen(&socket), register(&devices));
     assert!(matches!(devices.prepare(&stranger).await, Err(Error::NotReserved(_))));
     tokio::try_join!(devices.prepare(&p), devices.prepare(&q)).unwrap();
     assert_eq!(fake.calls(), ["prepare"]);
+    let reported = || json!(devices.health(&p, "main"))[0]["resources"][0].clone();
+    until(|| reported()["health"] == "Unhealthy").await;
+    assert_eq!(reported()["message"], "é".repeat(510) + "...");
 
-    let restarted = Devices::load(config(root, "1")).unwrap();
+    let restarted = Devices::load(config(root, "1"));
     let options = restarted.run_options(&q, "main");
     assert_eq!(json!(options[0].cdi_devices), json!([{ "name": "example.com/gpu=two/small" }]));
     assert!(restarted.run_options(&q, "other")[0].cdi_devices.is_empty());

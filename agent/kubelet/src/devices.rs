@@ -8,24 +8,20 @@ use skiff_kube::{Client, Quantity, ResourceList};
 
 use crate::context::Context;
 use crate::job::blocking;
-use crate::{Config, KubeletError, check_root};
+use crate::{Config, check_root};
 
 /// Device plugins have this path compiled in, whatever the kubelet's root directory is.
 const DEFAULT_ROOT: &str = "/var/lib/kubelet";
 
-pub(crate) async fn load(
-    config: &Config,
-    boot_id: &str,
-    client: Arc<dyn Client>,
-) -> Result<Devices, KubeletError> {
+pub(crate) async fn load(config: &Config, boot_id: &str, client: Arc<dyn Client>) -> Devices {
     let (root_dir, node_name, boot_id) =
         (config.root_dir.clone(), config.node_name.clone(), boot_id.to_owned());
-    let loaded = blocking(move || {
+    blocking(move || {
         let default = Path::new(DEFAULT_ROOT);
         let plugin_dir = check_root(default).map_or(root_dir.as_path(), |()| default).join("device-plugins");
         Devices::load(skiff_devices::Config { root_dir, plugin_dir, node_name, boot_id, client })
-    });
-    loaded.await.map_err(|(path, source)| KubeletError::File { path, source })
+    })
+    .await
 }
 
 pub(crate) async fn run(context: Arc<Context>) {

@@ -193,7 +193,7 @@ impl Kubelet {
         });
         let context = Context {
             csi: csi.await,
-            devices: crate::devices::load(&self.config, &machine.info.boot_id, client.clone()).await?,
+            devices: crate::devices::load(&self.config, &machine.info.boot_id, client.clone()).await,
             config: Arc::new(config),
             client: client.clone(),
             recorder: self.recorder.clone(),

@@ -32,27 +32,45 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const HEALTH_SECONDS: u64 = 30;
 const MAX_HEALTH_SECONDS: u64 = 365 * 24 * 3600;
 const MAX_HEALTH_ENTRIES: usize = 1 << 16;
+/// The API's limit.
+const MAX_MESSAGE_BYTES: usize = 1024;
 
 /// A pool, and a device in it.
 type DeviceName = (String, String);
+
+/// A device's health, with the driver's message.
+type Report = (Health, Option<String>);
 
 pub(crate) struct Driver {
     name: String,
     socket: PathBuf,
     service: &'static str,
     is_connected: bool,
-    health: BTreeMap<DeviceName, Health>,
+    health: BTreeMap<DeviceName, Report>,
 }
 
 pub(super) fn find<'a>(state: &'a State, name: &str) -> Option<&'a Driver> {
     state.drivers.values().rfind(|driver| driver.name == name && driver.is_connected)
 }
 
-pub(super) fn device_health(state: &State, driver: &str, device: &DeviceName) -> &'static str {
-    match find(state, driver).and_then(|driver| driver.health.get(device)) {
-        Some(Health::Healthy) => "Healthy",
-        Some(Health::Unhealthy) => "Unhealthy",
-        _ => "Unknown",
+pub(super) fn device_health(
+    state: &State,
+    driver: &str,
+    device: &DeviceName,
+) -> (&'static str, Option<String>) {
+    let report = find(state, driver).and_then(|driver| driver.health.get(device));
+    match report.cloned().unwrap_or_default() {
+        (Health::Healthy, message) => ("Healthy", message),
+        (Health::Unhealthy, message) => ("Unhealthy", message),
+        (Health::Unknown, message) => ("Unknown", message),
+    }
+}
+
+fn truncate(message: &str) -> Option<String> {
+    match message.len() {
+        0 => None,
+        1..=MAX_MESSAGE_BYTES => Some(message.to_owned()),
+        _ => Some(format!("{}...", &message[..message.floor_char_boundary(MAX_MESSAGE_BYTES - 3)])),
     }
 }
 
@@ -108,7 +126,7 @@ impl Drop for Monitor {
 }
 
 impl Monitor {
-    fn set(&self, is_connected: bool, health: BTreeMap<DeviceName, Health>) {
+    fn set(&self, is_connected: bool, health: BTreeMap<DeviceName, Report>) {
         let mut state = self.context.state.lock();
         let Some(driver) = state.drivers.get_mut(&self.serial) else { return };
         if driver.is_connected != is_connected {
@@ -139,19 +157,20 @@ impl Monitor {
         let mut lists =
             client.node_watch_resources(Empty {}).await.map_err(|status| status.code())?.into_inner();
         let after = |seconds: u64| Instant::now() + Duration::from_secs(seconds.min(MAX_HEALTH_SECONDS));
-        let mut known = BTreeMap::<DeviceName, (Health, Instant)>::new();
+        let mut known = BTreeMap::<DeviceName, (Report, Instant)>::new();
         while known.len() <= MAX_HEALTH_ENTRIES {
             let next = known.values().map(|(_, expires)| *expires).min().unwrap_or(after(MAX_HEALTH_SECONDS));
             if let Ok(list) = timeout_at(next, lists.message()).await {
                 let Some(list) = list.map_err(|status| status.code())? else { break };
                 for report in list.devices {
                     let seconds = u64::try_from(report.timeout_seconds).ok().filter(|seconds| *seconds > 0);
-                    let entry = (report.health(), after(seconds.unwrap_or(HEALTH_SECONDS)));
+                    let health = (report.health(), truncate(&report.message));
+                    let entry = (health, after(seconds.unwrap_or(HEALTH_SECONDS)));
                     known.extend(report.device.map(|device| ((device.pool, device.name), entry)));
                 }
             }
             known.retain(|_, (_, expires)| *expires > Instant::now());
-            self.set(true, known.iter().map(|(name, (health, _))| (name.clone(), *health)).collect());
+            self.set(true, known.iter().map(|(name, (health, _))| (name.clone(), health.clone())).collect());
         }
         Ok(())
     }

@@ -199,8 +199,9 @@ pub(crate) fn health(state: &State, pod: &Pod, container: &str) -> Vec<ResourceS
             // IDs must be unique, and devices may have a CDI ID in common.
             let mut ids = cdi_ids.iter().cloned().chain([format!("{driver}/{pool}/{name}")]);
             let id = ids.find(|id| listed.iter().all(|other| other.resource_id != *id));
-            let health = Some(driver::device_health(state, driver, &(pool.clone(), name.clone())).to_owned());
-            listed.extend(id.map(|resource_id| ResourceHealth { resource_id, health, message: None }));
+            let (health, message) = driver::device_health(state, driver, &(pool.clone(), name.clone()));
+            let health = Some(health.to_owned());
+            listed.extend(id.map(|resource_id| ResourceHealth { resource_id, health, message }));
         }
     }
     statuses.into_iter().map(|(name, devices)| ResourceStatus { name, resources: Some(devices) }).collect()

@@ -13,19 +13,23 @@ use crate::{Context, Error, grpc};
 /// What one container asks of one plugin.
 pub(crate) struct Request<'a> {
     pod_uid: &'a str,
-    container: &'a str,
-    resource: &'a str,
-    count: usize,
-    is_reusable: bool,
+    pub(super) container: &'a str,
+    pub(super) resource: &'a str,
+    pub(super) count: usize,
+    pub(super) is_reusable: bool,
 }
 
 /// In the order in which the containers start.
 pub(crate) fn requests<'a>(state: &State, pod: &'a Pod) -> Vec<Request<'a>> {
+    all_requests(pod, |resource| state.resources.contains_key(resource))
+}
+
+pub(super) fn all_requests(pod: &Pod, is_wanted: impl Fn(&str) -> bool) -> Vec<Request<'_>> {
     let init_containers = pod::spec(pod).init_containers.as_ref().map_or(0, Vec::len);
     let mut requests = Vec::new();
     for (index, container) in pod::containers(pod).enumerate() {
         for (resource, amount) in container.resources.iter().flat_map(|all| all.limits.iter().flatten()) {
-            if state.resources.contains_key(resource)
+            if is_wanted(resource)
                 && !resourceclaim::backs_extended_resource(pod, resource)
                 && let Ok(count @ 1..) = usize::try_from(quantity::value(amount))
             {

@@ -1,6 +1,7 @@
 //! Registers device plugins and watches their devices. Upstream: `pkg/kubelet/cm/devicemanager/plugin/v1beta1`.
 
 mod allocate;
+mod recover;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
@@ -17,6 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::allocate::{allocate, pre_start, requests};
+pub(crate) use self::recover::recover;
 use crate::pb::v1beta1::device_plugin_client::DevicePluginClient;
 use crate::pb::v1beta1::registration_server::{Registration, RegistrationServer};
 use crate::pb::v1beta1::{Device, Empty, Options, RegisterRequest};
@@ -148,6 +150,13 @@ impl Registration for Registrar {
     }
 }
 
+fn is_extended_resource(name: &str) -> bool {
+    name.contains('/')
+        && !name.contains("kubernetes.io/")
+        && !name.starts_with("requests.")
+        && validation::qualified_name(&format!("requests.{name}")).is_empty()
+}
+
 /// The plugin is registered until the task is dropped, or another one registers the resource.
 pub(crate) fn register(
     context: &Arc<Context>,
@@ -158,9 +167,7 @@ pub(crate) fn register(
     if !versions.iter().any(|version| version == VERSION) {
         return Err(Error::Version(versions.to_vec(), VERSION));
     }
-    let is_extended =
-        name.contains('/') && !name.contains("kubernetes.io/") && !name.starts_with("requests.");
-    if !is_extended || !validation::qualified_name(&format!("requests.{name}")).is_empty() {
+    if !is_extended_resource(&name) {
         return Err(Error::ResourceName(name));
     }
     let mut state = context.state.lock();

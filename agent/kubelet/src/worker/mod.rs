@@ -153,6 +153,7 @@ struct Worker {
 
 /// Works on a pod until it is removed and nothing of it is left.
 pub(crate) async fn run(context: Arc<Context>, handle: Arc<PodHandle>) {
+    context.devices.recover(&handle.pod());
     let mut worker = Worker::new(context, handle);
     loop {
         worker.timer = None;

@@ -86,13 +86,7 @@ async fn a_shared_claim_waits_for_its_binding_conditions_and_is_deallocated_afte
     create_pod(&cluster, "q", "resourceClaimName").await;
     cluster.until(place, |claim| claim["status"]["reservedFor"][1].is_object()).await;
     assert!(cluster.list("", "pods").await.iter().all(|pod| pod["spec"]["nodeName"].is_null()));
-    let attach = |claim: &mut Value| {
-        let up = json!({ "type": "Up", "status": "True", "reason": "Up", "lastTransitionTime": "2026-01-01T00:00:00Z" });
-        claim["status"]["devices"] =
-            json!([{ "driver": "example.com", "pool": "n2", "device": "a", "conditions": [up] }]);
-        Ok(())
-    };
-    cluster.client.edit(&cluster.target(place).below("status"), attach).await.unwrap();
+    report(&cluster, "Up").await;
     bound(&cluster, "p").await;
     bound(&cluster, "q").await;
 
@@ -105,6 +99,39 @@ async fn a_shared_claim_waits_for_its_binding_conditions_and_is_deallocated_afte
             claim["status"]["allocation"].is_null() && claim["metadata"]["finalizers"][0].is_null()
         })
         .await;
+}
+
+#[tokio::test]
+async fn a_claim_whose_binding_fails_is_allocated_again() {
+    let cluster =
+        start(json!({ "name": "a", "bindingConditions": ["Up"], "bindingFailureConditions": ["Down"] }))
+            .await;
+    let place = (GROUP, "resourceclaims", "gpu");
+    cluster.create(GROUP, "resourceclaims", named(claim())).await;
+    create_pod(&cluster, "p", "resourceClaimName").await;
+    cluster.until(place, |claim| claim["status"]["reservedFor"][0].is_object()).await;
+    let replace = |slice: &mut Value| slice["spec"]["devices"] = json!([{ "name": "b" }]);
+    cluster.edit((GROUP, "resourceslices", "gpu"), replace).await;
+    report(&cluster, "Down").await;
+    bound(&cluster, "p").await;
+    cluster
+        .until(place, |claim| claim["status"]["allocation"]["devices"]["results"][0]["device"] == "b")
+        .await;
+}
+
+/// Sets a condition of the claim's device, as its driver would.
+async fn report(cluster: &Cluster, kind: &str) {
+    let condition = json!({ "type": kind, "status": "True", "reason": kind, "lastTransitionTime": "2026-01-01T00:00:00Z" });
+    let set = |claim: &mut Value| {
+        claim["status"]["devices"] =
+            json!([{ "driver": "example.com", "pool": "n2", "device": "a", "conditions": [condition] }]);
+        Ok(())
+    };
+    cluster
+        .client
+        .edit(&cluster.target((GROUP, "resourceclaims", "gpu")).below("status"), set)
+        .await
+        .unwrap();
 }
 
 /// Answers the next call to an extender, and returns its arguments.

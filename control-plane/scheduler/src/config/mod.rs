@@ -107,6 +107,11 @@ impl Config {
         Config::parse(&text::read(path, MAX_BYTES)?)
     }
 
+    /// Whether it schedules the pods that name no scheduler.
+    pub fn has_default_profile(&self) -> bool {
+        self.profiles.contains_key(SCHEDULER_NAME)
+    }
+
     /// [`Config::read`], from the file's text.
     pub fn parse(text: &str) -> Result<(Config, Vec<String>), ConfigError> {
         let fields = yaml::parse(text)?.0.into_value().as_object().cloned().unwrap_or_default();
