@@ -34,27 +34,43 @@ pub(super) fn collection(namespace: &str, object: &Value) -> String {
     format!("/{api}/namespaces/{namespace}/{resource}")
 }
 
-/// Lists of objects that are created together.
-pub(super) fn scenes() -> Vec<Value> {
-    let mut scenes = items(&yaml(include_str!("scenes.yaml"))).to_vec();
+/// Lists of objects that are created together. Those for different slots do not compete for the node or its ports.
+pub(super) fn scenes(slot: usize) -> Vec<Value> {
+    let mut scenes =
+        items(&yaml(&include_str!("scenes.yaml").replace("SLOT", &format!("{slot:02}")))).to_vec();
     for object in scenes.iter_mut().filter_map(Value::as_array_mut).flatten() {
         if object["kind"] == "Pod" {
             object["spec"] = pod_spec(&object["spec"].to_string());
         }
         let metadata = &mut object["metadata"];
         metadata["generateName"] = json!("a");
-        metadata["labels"]["app"] = json!("a");
+        metadata["labels"]["app"] = json!(format!("a{slot:02}"));
         metadata["annotations"] = json!({"a": "b"});
         metadata["finalizers"] = json!(["lab.test/a"]);
         // The garbage collector leaves what has an owner of an unknown kind.
         metadata["ownerReferences"] =
             json!([{"apiVersion": "lab.test/v1", "kind": "A", "name": "a", "uid": "a"}]);
     }
-    let samples = SAMPLES.iter().flat_map(|file| file.split("\n---\n")).map(yaml).map(without_pulls);
+    let files = SAMPLES.map(|file| file.replace("example.com", "lab.test"));
+    let samples = files.iter().flat_map(|file| file.split("\n---\n")).map(yaml).map(without_pulls);
     scenes.extend(
         samples.filter(|it| KINDS.iter().any(|(kind, ..)| it["kind"] == *kind)).map(|it| json!([it])),
     );
+    scenes.iter_mut().for_each(|scene| move_ports(scene, 200 + 10 * slot as u64));
     scenes
+}
+
+/// Gives host ports, and their container ports, one of the ten numbers from `first`.
+fn move_ports(value: &mut Value, first: u64) {
+    if let Some(port) = value["hostPort"].as_u64() {
+        value["hostPort"] = json!(first + port % 10);
+        value["containerPort"] = value["hostPort"].clone();
+    }
+    match value {
+        Value::Object(map) => map.values_mut().for_each(|value| move_ports(value, first)),
+        Value::Array(list) => list.iter_mut().for_each(|value| move_ports(value, first)),
+        _ => {}
+    }
 }
 
 fn without_pulls(mut object: Value) -> Value {

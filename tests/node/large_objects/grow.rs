@@ -1,4 +1,4 @@
-//! Makes a field larger in ways that may keep its object valid, and searches for the largest size.
+//! Makes a field larger in ways that may keep its object valid.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -71,6 +71,13 @@ impl Growth {
         matches!(self.how, How::String { .. })
     }
 
+    /// Whether it may take ports or addresses that another scene with the same growth could not have.
+    pub(super) fn is_exclusive(&self) -> bool {
+        let name = self.field.name.as_str();
+        matches!(name, "Service.spec.ports" | "Service.spec.externalIPs")
+            || matches!(&self.how, How::List { distinct, .. } if distinct.contains(&"hostPort"))
+    }
+
     /// Adds so many characters, entries or items; `None` if no request could hold them.
     pub(super) fn apply(&self, scene: &mut Value, count: usize) -> Option<()> {
         let fits = |each: usize| (count * each <= BYTES).then_some(());
@@ -80,7 +87,7 @@ impl Growth {
             (How::Map { prefix }, Value::Object(map)) => {
                 let value = map.values().next()?.clone();
                 fits(value.to_string().len() + prefix.len() + 5)?;
-                map.extend((1..=count).map(|number| (format!("{prefix}{number}"), value.clone())));
+                map.extend((1..=count).map(|number| (format!("{prefix}{number:05x}"), value.clone())));
             }
             (How::List { item, distinct }, Value::Array(list)) => {
                 fits(list[*item].to_string().len() + 1)?;
@@ -133,37 +140,21 @@ fn identities(value: &mut Value, depth: usize, visit: &mut dyn FnMut(&'static st
     }
 }
 
-/// Gives a number, an address, a CIDR or a name its own value for each `number`.
+/// Gives a number, an address, a CIDR or a name its own value for each `number`. Their lengths hardly differ, so that
+/// sizes can be extrapolated, and ports lie above those of the other scenes.
 fn vary(value: &mut Value, number: u32) {
     // Every other address, so that no ranges merge.
-    let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 128, 0, 0)) + 2 * number);
+    let octets = [10, 100 + number / 75 / 150, 100 + number / 75 % 150, 100 + number % 75 * 2];
+    let address = Ipv4Addr::from(octets.map(|octet| octet as u8));
     let is_address = |text: &str| text.parse::<Ipv4Addr>().is_ok();
     match value {
         Value::Array(list) => list.iter_mut().take(1).for_each(|item| vary(item, number)),
-        Value::Number(first) => *value = json!(first.as_u64().unwrap_or(0) + u64::from(number)),
+        Value::Number(first) => *value = json!(first.as_u64().unwrap_or(0) + 1000 + u64::from(number)),
         Value::String(text) if is_address(text) => *text = address.to_string(),
         Value::String(text) if text.split('/').next().is_some_and(is_address) => {
             *text = format!("{address}/32")
         }
-        Value::String(text) => *text = format!("{text}x{number}"),
+        Value::String(text) => *text = format!("{text}{number:05x}"),
         _ => {}
-    }
-}
-
-/// The largest size below `refused` that is accepted, to within 2 %; 1 must be.
-pub(super) fn largest(mut refused: usize, mut is_accepted: impl FnMut(usize) -> bool) -> usize {
-    let mut accepted = 1;
-    while refused - accepted > (accepted / 50).max(1) {
-        let middle = (accepted * refused).isqrt().max(accepted + 1);
-        *(if is_accepted(middle) { &mut accepted } else { &mut refused }) = middle;
-    }
-    accepted
-}
-
-#[test]
-fn the_search_ends_just_below_any_limit() {
-    for limit in [1, 2, 63, 1000, 250_000, BYTES - 1] {
-        let found = largest(BYTES, |size| size <= limit);
-        assert!((limit - limit / 50..=limit).contains(&found), "{found} for {limit}");
     }
 }

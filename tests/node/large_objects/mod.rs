@@ -2,9 +2,14 @@
 //! that the API accepts. A server in 512 MiB must live, also across a restart, and serve another namespace; and its
 //! cost must grow no faster than the objects. `docs/internals/testing.md` has the variables.
 
+mod batch;
 mod fields;
 mod grow;
+mod search;
 mod server;
+
+use std::cell::RefCell;
+use std::collections::HashMap;
 
 use serde_json::Value;
 use skiff_apimachinery::limits::BYTES;
@@ -12,8 +17,10 @@ use skiff_test_support::rng::Rng;
 use skiff_test_support::settings::number;
 use skiff_testbed::items;
 
+use batch::Batch;
 use fields::{Field, Survey};
-use grow::{Growth, largest};
+use grow::Growth;
+use search::{Usage, largest};
 use server::{Cost, Server};
 
 /// Pairs whose product some component handles. They run first.
@@ -31,7 +38,7 @@ const PRODUCTS: [&str; 9] = [
 /// Ten times the size may cost fifteen times as much.
 const TOLERANCE: f64 = 1.5;
 /// A smaller cost counts as this: the pods' starts vary by as much, and a case reuses the memory of the one before.
-const NOISE: Cost = Cost { seconds: 1.0, mib: 16.0 };
+const NOISE: Cost = Cost { seconds: 0.4, mib: 8.0 };
 /// Costs are compared only from this growth in bytes on.
 const MEASURABLE: usize = 20_000;
 /// Fields of one object share its size, in so many steps.
@@ -39,9 +46,12 @@ const STEPS: usize = 100_000;
 
 struct Generator {
     server: Server,
-    scenes: Vec<Value>,
+    /// For each slot of a batch.
+    scenes: Vec<Vec<Value>>,
     survey: Survey,
     seed: u64,
+    /// The largest size of each growth that was searched for, by its debug form.
+    sizes: RefCell<HashMap<String, usize>>,
 }
 
 /// Fields of one scene, inner ones first, and how much each grows.
@@ -53,26 +63,40 @@ fn scaled(plan: &Plan, numerator: usize, denominator: usize) -> Plan {
 
 impl Generator {
     fn start(seed: u64) -> Generator {
-        let (server, mut scenes) = (Server::start(), fields::scenes());
+        let server = Server::start();
         // Some samples need objects outside their namespace. What is lost with them shows as missing.
-        let is_valid =
-            |object| server.dry_run(object).inspect_err(|error| eprintln!("left out: {error}")).is_ok();
-        scenes = scenes.iter().filter(|scene| items(scene).iter().all(is_valid)).cloned().collect();
-        let survey = Survey::of(&server.cluster.api, &scenes);
-        // The first scene takes effect as it is written. This also keeps the cost of a first pod out of the cases.
-        server.run(&scenes[0], |tenant| drop(tenant.wait_ready("a"))).expect("a valid scene");
-        Generator { server, scenes, survey, seed }
+        let is_valid = |object: &Value| {
+            server.dry_run(object).inspect_err(|error| eprintln!("left out: {error}")).is_ok()
+        };
+        let valid: Vec<bool> =
+            fields::scenes(0).iter().map(|scene| items(scene).iter().all(is_valid)).collect();
+        let of_slot = |slot| -> Vec<Value> {
+            fields::scenes(slot)
+                .into_iter()
+                .zip(&valid)
+                .filter_map(|(scene, valid)| valid.then_some(scene))
+                .collect()
+        };
+        let scenes: Vec<_> = (0..batch::SCENES).map(of_slot).collect();
+        let survey = Survey::of(&server.cluster.api, &scenes[0]);
+        // The first scene takes effect, also beside itself. This keeps the cost of a first pod out of the cases too.
+        let tenants =
+            [&scenes[0], &scenes[1]].map(|scenes| server.create(&scenes[0]).expect("a valid scene"));
+        tenants.iter().for_each(|tenant| server.assert_is_ready(tenant));
+        tenants.iter().for_each(|tenant| server.remove(tenant));
+        server.assert_is_empty();
+        Generator { server, scenes, survey, seed, sizes: RefCell::default() }
     }
 
-    fn build(&self, plan: &Plan) -> Option<Value> {
-        let mut scene = self.scenes[plan[0].0.field.scene].clone();
+    fn build(&self, plan: &Plan, slot: usize) -> Option<Value> {
+        let mut scene = self.scenes[slot][plan[0].0.field.scene].clone();
         plan.iter().try_for_each(|(growth, count)| growth.apply(&mut scene, *count))?;
         Some(scene)
     }
 
-    /// For fields of one object.
-    fn is_accepted(&self, plan: &Plan) -> bool {
-        self.build(plan).is_some_and(|scene| self.server.dry_run(&scene[plan[0].0.field.object()]).is_ok())
+    /// For fields of one object; `None` if it is refused.
+    fn dry_run(&self, plan: &Plan) -> Option<Usage> {
+        self.server.dry_run(&self.build(plan, 0)?[plan[0].0.field.object()]).ok()
     }
 
     /// A way to grow a field, unless it is an enum or the like. A list grows by the item that has another of `fields`,
@@ -83,14 +107,14 @@ impl Generator {
         };
         let picked = Rng::derive(self.seed, field.name.bytes().map(u64::from).sum()).below(1000) as usize;
         let first = fields.iter().find_map(item_with).unwrap_or(picked);
-        let candidates = Growth::candidates(&self.scenes[field.scene], field, first);
-        candidates.into_iter().find(|growth| self.is_accepted(&vec![(growth.clone(), 2)]))
+        let candidates = Growth::candidates(&self.scenes[0][field.scene], field, first);
+        candidates.into_iter().find(|growth| self.dry_run(&vec![(growth.clone(), 2)]).is_some())
     }
 
     /// Fails unless `exceptions.txt` names just the properties without a sample, and the lists and maps that cannot grow.
     fn assert_covers_the_schemas(&self) {
         let is_fixed = |field: &&Field| {
-            self.scenes[field.scene].pointer(&field.pointer).is_some_and(|value| !value.is_string())
+            self.scenes[0][field.scene].pointer(&field.pointer).is_some_and(|value| !value.is_string())
                 && self.growth(field, &[]).is_none()
         };
         let mut found = self.survey.missing();
@@ -128,14 +152,16 @@ impl Generator {
             fields.iter().map(|field| self.growth(field, &fields)).collect::<Option<_>>()?;
         let alone = |growth: &Growth| {
             let bound = if growth.is_string() { BYTES } else { number("SKIFF_LARGE_ITEMS", BYTES) };
-            (growth.clone(), largest(bound, |count| self.is_accepted(&vec![(growth.clone(), count)])))
+            let search = || largest(bound, |count| self.dry_run(&vec![(growth.clone(), count)]));
+            let size = *self.sizes.borrow_mut().entry(format!("{growth:?}")).or_insert_with(search);
+            (growth.clone(), size)
         };
         let together = |growths: &[Growth]| {
             let plan: Plan = growths.iter().map(alone).collect();
-            if plan.len() == 1 || self.is_accepted(&plan) {
+            if plan.len() == 1 {
                 return plan;
             }
-            scaled(&plan, largest(STEPS, |steps| self.is_accepted(&scaled(&plan, steps, STEPS))), STEPS)
+            scaled(&plan, largest(STEPS, |steps| self.dry_run(&scaled(&plan, steps, STEPS))), STEPS)
         };
         Some(
             growths
@@ -145,47 +171,72 @@ impl Generator {
         )
     }
 
-    /// The bytes that a plan adds to its scene, and the cost of that scene.
-    fn run(&self, plan: &Plan, restart: bool) -> Result<(usize, Cost), String> {
-        let (index, grown) = (plan[0].0.field.scene, self.build(plan).ok_or("too large for a request")?);
-        let (server, scene) = (&self.server, &self.scenes[index]);
-        let cost = server.run(&grown, |_| {
-            if restart {
-                server.assert_survives_a_restart();
-            }
-        })?;
-        let bytes = grown.to_string().len() - scene.to_string().len();
-        let counts: Vec<_> = plan.iter().map(|(_, count)| count).collect();
-        eprintln!("  {counts:?} more, {bytes} bytes: {:.2} s, {:.0} MiB", cost.seconds, cost.mib);
-        Ok((bytes, cost))
+    /// Adds a scene to the batch, as `case` if this is its largest size. One that has grown little is not measured.
+    fn run(&self, batch: &mut Batch, plan: &Plan, case: Option<&str>) -> Result<Option<Sample>, String> {
+        let (server, grown) =
+            (&self.server, self.build(plan, batch.slot()).ok_or("too large for a request")?);
+        let bytes = grown.to_string().len() - self.scenes[0][plan[0].0.field.scene].to_string().len();
+        eprintln!("  {:?} more, {bytes} bytes", plan.iter().map(|(_, count)| count).collect::<Vec<_>>());
+        let (tenant, sample) = if bytes < MEASURABLE && case.is_some() {
+            (server.create(&grown)?, None)
+        } else {
+            let (tenant, cost) = server.measure(&grown)?;
+            let warnings = server.warnings(&tenant);
+            eprintln!("    {:.2} s, {:.0} MiB {warnings:?}", cost.seconds, cost.mib);
+            (tenant, Some(Sample { bytes, cost, has_warnings: !warnings.is_empty() }))
+        };
+        batch.add(tenant, &grown, case);
+        // What a costly scene goes on to cost must not count for its tenth.
+        if batch.is_full()
+            || sample.is_some_and(|sample| sample.is_costly())
+            || plan.iter().any(|(growth, _)| growth.is_exclusive())
+        {
+            batch.finish(server);
+        }
+        Ok(sample)
     }
 
     /// Panics if the server or the neighbour fails; gives whether the cost is in proportion.
-    fn check(&self, mut plan: Plan) -> bool {
+    fn check(&self, batch: &mut Batch, case: &str, mut plan: Plan) -> bool {
         // A dry run does not meet the limits of the datastore, nor run out of node ports.
-        let mut large = loop {
-            match self.run(&plan, true) {
-                Ok(result) => break result,
+        let mut sample = loop {
+            match self.run(batch, &plan, Some(case)) {
+                Ok(sample) => break sample,
                 Err(refusal) => {
-                    eprintln!("  refused: {refusal}");
+                    eprintln!("    refused: {refusal}");
                     assert!(plan.iter().any(|(_, count)| *count > 0), "the scene is no longer valid");
                     plan = scaled(&plan, 7, 8);
                 }
             }
         };
-        // A list goes on to a hundredth: its tenth may still be beyond a limit, where it costs nothing.
-        let rounds = if plan.iter().all(|(growth, _)| growth.is_string()) { 1 } else { 2 };
+        // A list with a warning may be beyond a limit, where it costs nothing, and so may its tenth.
+        let has_list = plan.iter().any(|(growth, _)| !growth.is_string());
+        let needs_tenth =
+            |it: &Sample| it.bytes >= MEASURABLE && (it.is_costly() || (has_list && it.has_warnings));
         let mut is_proportional = true;
-        for _ in 0..rounds {
-            if large.0 < MEASURABLE {
-                break;
-            }
+        for _ in 0..2 {
+            let Some(large) = sample.filter(needs_tenth) else { break };
             plan = scaled(&plan, 1, 10);
-            let small = self.run(&plan, false).expect("a smaller object is accepted");
-            is_proportional &= in_proportion(small, large);
-            large = small;
+            sample = self.run(batch, &plan, None).expect("a smaller object is accepted");
+            let small = sample.expect("a tenth is measured");
+            is_proportional &= in_proportion((small.bytes, small.cost), (large.bytes, large.cost));
         }
         is_proportional
+    }
+}
+
+/// The bytes that a plan adds to its scene, and what that scene cost.
+#[derive(Clone, Copy)]
+struct Sample {
+    bytes: usize,
+    cost: Cost,
+    has_warnings: bool,
+}
+
+impl Sample {
+    /// If not, it is in proportion whatever its tenth costs.
+    fn is_costly(&self) -> bool {
+        !in_proportion((1, NOISE), (10, self.cost))
     }
 }
 
@@ -214,15 +265,18 @@ fn the_largest_objects_harm_neither_the_server_nor_a_neighbour() {
             generator.cases(number("SKIFF_LARGE_PARTNERS", 1))
         }
     };
-    eprintln!("{} fields, {} cases", generator.survey.fields.len(), cases.len());
-    let mut costly = Vec::new();
-    for case in cases.iter().skip(number("SKIFF_LARGE_SKIP", 0)).take(number("SKIFF_LARGE_CASES", usize::MAX))
-    {
-        eprintln!("SKIFF_LARGE_SEED={seed} SKIFF_LARGE_ONLY='{case}'");
-        match generator.plan(case) {
-            Some(plan) => costly.extend((!generator.check(plan)).then_some(case)),
-            None => assert!(!PRODUCTS.contains(&case.as_str()), "it cannot grow"),
+    eprintln!("SKIFF_LARGE_SEED={seed}: {} fields, {} cases", generator.survey.fields.len(), cases.len());
+    let (mut batch, mut costly) = (Batch::default(), Vec::new());
+    let chosen = cases.iter().enumerate().skip(number("SKIFF_LARGE_SKIP", 0));
+    for (index, case) in chosen.take(number("SKIFF_LARGE_CASES", usize::MAX)) {
+        eprintln!("case {index}: {case}");
+        let plan = generator.plan(case);
+        assert!(plan.is_some() || !PRODUCTS.contains(&case.as_str()), "it cannot grow");
+        if plan.is_some_and(|plan| !generator.check(&mut batch, case, plan)) {
+            eprintln!("  out of proportion");
+            costly.push(case);
         }
     }
+    batch.finish(&generator.server);
     assert!(costly.is_empty(), "with seed {seed} the cost grows faster than the size: {costly:#?}");
 }

@@ -1,5 +1,5 @@
 # Each scene is a list of objects that are created together. In the first, all take effect: the pod runs, with the
-# claim, behind the Service and the policy.
+# claim, behind the Service and the policy. SLOT becomes two digits, which keep the scenes of a batch apart.
 - - apiVersion: v1
     kind: Secret
     metadata: {name: a}
@@ -17,7 +17,7 @@
     metadata: {name: a}
     spec:
       podSelector: &selector
-        matchLabels: {app: a}
+        matchLabels: {app: aSLOT}
         matchExpressions: [{key: k, operator: NotIn, values: [v]}]
       policyTypes: [Ingress, Egress]
       ingress:
@@ -34,8 +34,8 @@
     spec:
       type: LoadBalancer
       allocateLoadBalancerNodePorts: false
-      selector: {app: a}
-      ports: [{name: http, port: 80, targetPort: http, appProtocol: http}]
+      selector: {app: aSLOT}
+      ports: [{name: http, port: 1SLOT, targetPort: http, appProtocol: http}]
       externalIPs: [10.99.0.2]
       loadBalancerSourceRanges: [10.99.0.1/32]
   - apiVersion: discovery.k8s.io/v1
@@ -53,7 +53,7 @@
       targetRef: {apiVersion: v1, kind: Pod, namespace: a, name: a, uid: a, resourceVersion: "1", fieldPath: a}
   - apiVersion: v1
     kind: Pod
-    metadata: {name: a, labels: {app: a}}
+    metadata: {name: a, labels: {app: aSLOT}}
     spec:
       hostname: a
       subdomain: a

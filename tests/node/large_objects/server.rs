@@ -1,14 +1,16 @@
 //! A server with its node in 512 MiB, and what a tenant's objects cost it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_test_support::Scratch;
 use skiff_test_support::scratch::write_script;
 use skiff_testbed::measure::{cpu_seconds, try_memory};
-use skiff_testbed::{Cluster, Namespace, Options, eventually, expect_eq, items, pod_spec, require, text};
+use skiff_testbed::{Cluster, Options, Pod, eventually, expect_eq, items, pod_spec, require, text};
 
 use super::fields::collection;
+use super::search::Usage;
 
 /// The server has finished its work once it takes less than this CPU time in this period, and is mostly asleep.
 const QUIET: (f64, Duration) = (0.06, Duration::from_millis(500));
@@ -22,6 +24,13 @@ const MAX_PERIODS: usize = 360;
 pub(super) struct Cost {
     pub(super) seconds: f64,
     pub(super) mib: f64,
+}
+
+/// A namespace for a scene. The testbed's own would record every version of its pods.
+pub(super) struct Tenant {
+    path: String,
+    /// The collection and the name of each object.
+    objects: Vec<(String, String)>,
 }
 
 pub(super) struct Server {
@@ -45,7 +54,7 @@ impl Server {
     }
 
     /// Sends a request, up to ten times while it gets 429, as a full namespace always does. An error is a refusal.
-    fn send(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
+    fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, String> {
         let mut attempts = 0;
         let (status, response) = eventually("the server responds", || {
             self.cluster.server().pid();
@@ -53,52 +62,89 @@ impl Server {
             attempts += 1;
             require(status != 429 || attempts == 10, &response).map(|()| (status, response))
         });
-        require(status < 300, format_args!("{status} {response:.400}"))
+        require(status < 300, format_args!("{status} {response:.400}"))?;
+        Ok(response)
     }
 
-    pub(super) fn dry_run(&self, object: &Value) -> Result<(), String> {
+    pub(super) fn dry_run(&self, object: &Value) -> Result<Usage, String> {
         // The server closes the connection on a larger body, and its response may be lost.
-        require(object.to_string().len() <= skiff_apimachinery::limits::BYTES, "too large for a request")?;
-        self.send("POST", &format!("{}?dryRun=All", collection("default", object)), object)
+        let bytes = object.to_string().len();
+        require(bytes <= skiff_apimachinery::limits::BYTES, "too large for a request")?;
+        let response = self.send("POST", &format!("{}?dryRun=All", collection("default", object)), object)?;
+        Ok(Usage::of(bytes, &response.parse().expect("an object")))
     }
 
-    /// Creates the objects in a new namespace, checks the neighbours, runs `meanwhile`, and deletes them.
-    pub(super) fn run(&self, scene: &Value, meanwhile: impl FnOnce(&Namespace)) -> Result<Cost, String> {
-        let tenant = self.cluster.namespace("tenant");
-        let name = tenant.name.clone();
-        let cost = self.measure(|| {
-            items(scene)
-                .iter()
-                .try_for_each(|object| self.send("POST", &collection(&name, object), object))?;
-            self.assert_serves_a_neighbour();
-            Ok(())
+    /// Creates the objects in a new namespace. After a refusal none is left.
+    pub(super) fn create(&self, scene: &Value) -> Result<Tenant, String> {
+        let api = &self.cluster.api;
+        let namespace = api.create("/api/v1/namespaces", &json!({"metadata": {"generateName": "tenant-"}}));
+        let name = text(&namespace["metadata"]["name"]);
+        let mut tenant = Tenant { path: format!("/api/v1/namespaces/{name}"), objects: Vec::new() };
+        for needed in ["serviceaccounts/default", "configmaps/kube-root-ca.crt"] {
+            eventually("the namespace takes pods", || api.raw(&format!("{}/{needed}", tenant.path)));
+        }
+        for object in items(scene) {
+            let collection = collection(name, object);
+            tenant.objects.push((collection.clone(), text(&object["metadata"]["name"]).to_owned()));
+            self.send("POST", &collection, object).inspect_err(|_| self.remove(&tenant))?;
+        }
+        Ok(tenant)
+    }
+
+    fn events(&self, tenant: &Tenant) -> Vec<Value> {
+        eventually("the events are listed", || {
+            self.cluster.server().pid();
+            self.cluster.api.list(&format!("{}/events", tenant.path))
+        })
+    }
+
+    /// The start of one warning for each reason.
+    pub(super) fn warnings(&self, tenant: &Tenant) -> BTreeMap<String, String> {
+        let warnings = self.events(tenant).into_iter().filter(|event| event["type"] == "Warning");
+        warnings
+            .map(|it| (text(&it["reason"]).to_owned(), format!("{:.160}", text(&it["message"]))))
+            .collect()
+    }
+
+    /// Waits until the node has started a scheduled pod, or reported why not. Skiff is quiet while the runtime works.
+    pub(super) fn wait_for_pod(&self, tenant: &Tenant) {
+        eventually(&format!("the pod in {} starts or gets a warning", tenant.path), || {
+            let mut events = self.events(tenant);
+            events.retain(|it| it["involvedObject"]["kind"] == "Pod" && it["reason"] != "FailedScheduling");
+            let reasons: Vec<_> = events.iter().map(|event| text(&event["reason"])).collect();
+            let has_result = reasons.contains(&"Started") || events.iter().any(|it| it["type"] == "Warning");
+            require(has_result || !reasons.contains(&"Scheduled"), reasons.join(" "))
         });
-        if cost.is_ok() {
-            for event in
-                tenant.events("a").iter().flatten().filter(|event| event["type"] == "Warning").take(5)
-            {
-                eprintln!("    {}: {:.160}", text(&event["reason"]), text(&event["message"]));
-            }
-            meanwhile(&tenant);
+    }
+
+    pub(super) fn assert_is_ready(&self, tenant: &Tenant) {
+        eventually("the scene's pod is Ready", || {
+            let pod = Pod(self.cluster.api.get(&format!("{}/pods/a", tenant.path))?);
+            require(pod.is_ready(), &pod["status"])
+        });
+    }
+
+    pub(super) fn remove(&self, tenant: &Tenant) {
+        for (collection, name) in tenant.objects.iter().rev() {
+            self.delete(&format!("{collection}/{name}"));
         }
-        for object in items(scene).iter().rev() {
-            self.delete(&format!("{}/{}", collection(&name, object), text(&object["metadata"]["name"])));
-        }
-        drop(tenant);
+        self.cluster.api.delete(&tenant.path);
+    }
+
+    pub(super) fn assert_is_empty(&self) {
         let node = self.cluster.server();
         eventually("the node has removed the pods", || {
             node.pid();
             expect_eq(node.host.list("/var/lib/kubelet/pods").len(), 0)
         });
         assert!(!node.log().contains("panicked"), "a task has panicked");
-        cost
     }
 
     /// By force: an object of the largest size has no room for the status with which it would end.
     fn delete(&self, path: &str) {
         eventually("the object is deleted", || {
-            let patched = self.send("PATCH", path, &json!({"metadata": {"finalizers": null}}));
-            let deleted = self.send("DELETE", path, &json!({"gracePeriodSeconds": 0}));
+            let patched = self.send("PATCH", path, &json!({"metadata": {"finalizers": null}})).err();
+            let deleted = self.send("DELETE", path, &json!({"gracePeriodSeconds": 0})).err();
             self.cluster.api.absent(path).map_err(|_| format!("{path}: {patched:?}, {deleted:?}"))
         });
     }
@@ -113,7 +159,7 @@ impl Server {
     }
 
     /// A new pod of another namespace is scheduled, resolves its new Service, and answers through it.
-    fn assert_serves_a_neighbour(&self) {
+    pub(super) fn assert_serves_a_neighbour(&self) {
         let (namespace, node) = (self.cluster.namespace("neighbour"), self.cluster.server());
         let service =
             namespace.create_object("Service", "web", "spec: {selector: {app: web}, ports: [{port: 80}]}");
@@ -165,26 +211,33 @@ impl Server {
         eprintln!("  the server is still busy");
     }
 
-    fn measure(&self, work: impl FnOnce() -> Result<(), String> + Send) -> Result<Cost, String> {
+    /// Creates a scene, and gives its cost until the server is quiet again. Other scenes can only add to it.
+    pub(super) fn measure(&self, scene: &Value) -> Result<(Tenant, Cost), String> {
         let (host, pid) = (&self.cluster.server().host, self.cluster.server().pid());
         let memory = || try_memory(host, pid).map_or(0.0, |memory| memory.anonymous_mib);
+        let mut mib = memory();
         self.wait_until_quiet();
         // What the allocator has yet to return would hide the rise.
-        let mut mib = f64::INFINITY;
         while memory() < mib - 1.0 {
             mib = memory();
             std::thread::sleep(Duration::from_secs(1));
         }
-        let seconds = self.cpu_seconds();
+        let (seconds, mib) = (self.cpu_seconds(), memory());
         let mut peak = mib;
-        std::thread::scope(|scope| {
-            let worker = scope.spawn(|| work().map(|()| self.wait_until_quiet()));
+        let tenant = std::thread::scope(|scope| {
+            let worker = scope.spawn(|| {
+                self.create(scene).inspect(|tenant| {
+                    self.wait_until_quiet();
+                    self.wait_for_pod(tenant);
+                    self.wait_until_quiet();
+                })
+            });
             while !worker.is_finished() {
                 peak = peak.max(memory());
                 std::thread::sleep(Duration::from_millis(20));
             }
             worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?;
-        Ok(Cost { seconds: self.cpu_seconds() - seconds, mib: peak - mib })
+        Ok((tenant, Cost { seconds: self.cpu_seconds() - seconds, mib: peak - mib }))
     }
 }
