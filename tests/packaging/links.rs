@@ -13,6 +13,14 @@ fn pages(directory: &Path, recursive: bool, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// The pages at the top of the checkout and below `docs/`.
+pub(crate) fn all_pages() -> Vec<PathBuf> {
+    let (root, mut all) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());
+    pages(root, false, &mut all);
+    pages(&root.join("docs"), true, &mut all);
+    all
+}
+
 /// A page without its code blocks.
 fn prose(page: &Path) -> String {
     std::fs::read_to_string(page).expect("a page").split("\n```").step_by(2).collect()
@@ -29,9 +37,7 @@ fn anchors(page: &Path) -> Vec<String> {
 
 #[test]
 fn relative_links_resolve() {
-    let (root, mut all) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());
-    pages(root, false, &mut all);
-    pages(&root.join("docs"), true, &mut all);
+    let all = all_pages();
     let (mut checked, mut broken) = (0, Vec::new());
     for page in &all {
         let text = prose(page);

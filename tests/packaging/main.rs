@@ -6,6 +6,7 @@ mod install;
 mod layers;
 mod links;
 mod machine;
+mod manual;
 mod released;
 mod runtime;
 mod shells;
