@@ -137,6 +137,7 @@ impl ApiServerArgs {
                 args.accepted.push(flag);
             }
         }
+        audit.validate()?;
         args.audit = audit.log(warnings);
         Ok(args)
     }

@@ -34,8 +34,8 @@ pub(super) struct AuditArgs {
     megabytes: u32,
     webhook_config: String,
     webhook: WebhookOptions,
-    /// The names of those that set `webhook`.
-    webhook_flags: Vec<String>,
+    /// The names of those that set `webhook`, each with the error of its value.
+    webhook_flags: Vec<(String, Option<ArgError>)>,
 }
 
 impl AuditArgs {
@@ -51,7 +51,10 @@ impl AuditArgs {
             "audit-log-maxbackup" => self.backups = arg.number()?,
             "audit-log-maxsize" => self.megabytes = arg.number()?,
             "audit-webhook-config-file" => self.webhook_config.clone_from(&arg.value),
-            _ => return self.take_webhook_option(arg),
+            _ => match self.take_webhook_option(arg) {
+                Ok(false) => return Ok(false),
+                taken => self.webhook_flags.push((arg.name.clone(), taken.err())),
+            },
         }
         Ok(true)
     }
@@ -84,8 +87,18 @@ impl AuditArgs {
             ("truncate-max-batch-size", _) => options.max_batch_bytes = count()?,
             _ => return Ok(false),
         }
-        self.webhook_flags.push(arg.name.clone());
         Ok(true)
+    }
+
+    /// As upstream, only the webhook's flags that are in effect must be valid.
+    pub(super) fn validate(&self) -> Result<(), ArgError> {
+        let applies = |name: &str| {
+            !self.webhook_config.is_empty()
+                && (self.webhook.mode == WebhookMode::Batch || !name.starts_with("audit-webhook-batch-"))
+                && (self.webhook.throttle || !name.starts_with("audit-webhook-batch-throttle-"))
+        };
+        let mut flags = self.webhook_flags.iter().filter(|(name, _)| applies(name));
+        flags.find_map(|(_, error)| error.clone()).map_or(Ok(()), Err)
     }
 
     /// The configured log; warns of the flags that have no effect without it.
@@ -98,7 +111,7 @@ impl AuditArgs {
             warnings
                 .push(format!("audit logging is disabled: it requires both {backend} and audit-policy-file"));
         }
-        for name in self.webhook_flags.iter().filter(|_| webhook.is_none()) {
+        for (name, _) in self.webhook_flags.iter().filter(|_| webhook.is_none()) {
             warnings
                 .push(format!("--kube-apiserver-arg {name} has no effect without audit-webhook-config-file"));
         }
@@ -181,7 +194,10 @@ mod tests {
         assert!(warnings.is_empty(), "{warnings:?}");
         assert!(read(&["audit-webhook-mode=batch"]).1[0].contains("without audit-webhook-config-file"));
         for wrong in ["mode=async", "batch-max-size=0", "batch-throttle-qps=0"] {
-            assert!(read(&[&format!("audit-webhook-{wrong}")]).0.is_err(), "{wrong}");
+            let (flag, file) = (format!("audit-webhook-{wrong}"), "audit-webhook-config-file=/k");
+            assert!(read(&[&flag]).0.is_ok() && read(&[&flag, file]).0.is_err(), "{wrong}");
+            let blocking = read(&[&flag, file, "audit-webhook-mode=blocking"]).0;
+            assert_eq!(blocking.is_ok(), wrong.starts_with("batch-"), "{wrong}");
         }
     }
 
