@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use serde_json::json;
 use skiff_test_support::databases::{Disk, PostgresServer, Proxy};
-use skiff_testbed::{Cluster, Lab, Layout, Options, Registry, mock_resolver};
+use skiff_testbed::{Cluster, Families, Lab, Layout, Options, Registry, mock_resolver};
 use tokio::runtime::Runtime;
 
 const REGISTRY_PORT: u16 = 5000;
@@ -31,6 +31,9 @@ pub(super) struct Shape {
     /// The servers' datastore.
     #[arg(long, value_enum, default_value_t = Datastore::Embedded)]
     datastore: Datastore,
+    /// Gives hosts, pods and Services IPv6 addresses too.
+    #[arg(long)]
+    dual_stack: bool,
 }
 
 impl std::fmt::Display for Shape {
@@ -39,7 +42,8 @@ impl std::fmt::Display for Shape {
             Datastore::Embedded => "embedded",
             Datastore::Postgres => "postgres",
         };
-        write!(f, "--servers={} --agents={} --datastore={datastore}", self.servers, self.agents)
+        let families = if self.dual_stack { " --dual-stack" } else { "" };
+        write!(f, "--servers={} --agents={} --datastore={datastore}{families}", self.servers, self.agents)
     }
 }
 
@@ -51,7 +55,8 @@ pub(super) struct Setup {
 
 impl Setup {
     pub(super) fn start(skiff: &Path, shape: &Shape, images: &Layout) -> Setup {
-        let lab = Lab::start();
+        let families = if shape.dual_stack { Families::Dual } else { Families::V4 };
+        let lab = Lab::with(families);
         // Without a name server the hosts' search domain gives SERVFAIL, at which dig and nslookup stop searching.
         mock_resolver(&lab, 53, Ipv4Addr::new(192, 0, 2, 1).into());
         let registry = Registry::start(&lab, REGISTRY_PORT);
@@ -73,6 +78,7 @@ impl Setup {
         let options = Options {
             servers: shape.servers,
             agents: shape.agents,
+            families,
             datastore_endpoint: endpoint.as_deref(),
             registries: Some(&json!({"mirrors": mirrors}).to_string()),
             ..Options::default()
