@@ -1,7 +1,10 @@
 //! A server that is configured as K3s's CIS hardening guide says: each setting has its effect.
 
 use std::fs;
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -238,4 +241,96 @@ fn the_kubelet_is_hardened_by_its_flags() {
     node.start_with(&["--protect-kernel-defaults"]);
     let expected = if tuned.is_ok() { "starting the kubelet" } else { "requires different kernel tunables" };
     eventually(expected, || require(node.log()[before..].contains(expected), node.log()));
+}
+
+/// A webhook on the host that allows every review; returns its kubeconfig and the bodies that it gets.
+fn webhook(host: &Host, runtime: &tokio::runtime::Runtime) -> (String, mpsc::Receiver<String>) {
+    let (sender, bodies) = mpsc::channel();
+    let router: axum::Router = axum::Router::new().fallback(move |body: String| {
+        let _ = sender.send(body);
+        std::future::ready(r#"{"status":{"allowed":true}}"#)
+    });
+    let listener = host.inside(|| std::net::TcpListener::bind("127.0.0.1:8000")).expect("a port");
+    listener.set_nonblocking(true).expect("a socket");
+    runtime.spawn(async move {
+        axum::serve(tokio::net::TcpListener::from_std(listener).expect("a socket"), router).await
+    });
+    let kubeconfig = json!({
+        "current-context": "c",
+        "contexts": [{ "name": "c", "context": { "cluster": "hook" } }],
+        "clusters": [{ "name": "hook", "cluster": { "server": "http://127.0.0.1:8000" } }],
+    });
+    (write(host, "webhook.yaml", &kubeconfig), bodies)
+}
+
+#[test]
+fn a_server_uses_outside_keys_webhooks_and_a_watchdog() {
+    let scratch = Scratch::new("hardening");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let (kubeconfig, bodies) = webhook(&host, &runtime);
+    let issue =
+        "openssl req -x509 -key key -subj /CN=a -addext subjectAltName=DNS:api.test -out new; mv new crt";
+    host.script(&format!("openssl genrsa -out key 2048; {issue}"));
+    let rbac = json!({ "type": "RBAC", "name": "rbac" });
+    let mut authorization = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthorizationConfiguration", "authorizers": [rbac],
+    });
+    let rules = json!([{ "level": "Metadata", "users": ["system:admin"] }]);
+    let policy = json!({ "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules });
+    let arguments = json!([
+        format!("authorization-config={}", write(&host, "authorization.yaml", &authorization)),
+        format!("audit-policy-file={}", write(&host, "audit.yaml", &policy)),
+        format!("audit-webhook-config-file={kubeconfig}"),
+        "audit-webhook-batch-max-wait=1h",
+        "service-account-signing-key-file=key",
+        "tls-sni-cert-key=crt,key",
+    ]);
+    host.configure(&format!("kube-apiserver-arg: {arguments}"));
+    let path = scratch.path().join("notify");
+    let manager = UnixDatagram::bind(&path).expect("a socket");
+    manager.set_read_timeout(Some(Duration::from_secs(90))).expect("a socket");
+    host.set("NOTIFY_SOCKET", path.display().to_string());
+    host.set("WATCHDOG_USEC", "3600000000".to_owned());
+    host.start(&[]);
+    let mut state = [0; 10];
+    while &state != b"WATCHDOG=1" {
+        manager.recv(&mut state).expect("the watchdog is fed");
+    }
+    host.ready();
+
+    let handshake =
+        "openssl s_client -connect 127.0.0.1:6443 -servername api.test </dev/null 2>/dev/null || true";
+    let is_served = || host.script(handshake).contains(host.script("cat crt").trim());
+    assert!(is_served());
+    host.script(issue);
+    eventually("the new certificate is served", || require(is_served(), "not yet"));
+
+    good(&host, "create serviceaccount own", "");
+    let token = good(&host, "create token own", "");
+    let (signed, signature) = token.rsplit_once('.').expect("a JWT");
+    let sign =
+        format!("printf %s {signed} | openssl dgst -sha256 -sign key | basenc -w0 --base64url | tr -d =");
+    assert_eq!(host.script(&sign).trim(), signature);
+
+    assert!(run(&host, "--as=jane get namespaces", "").1.contains("Forbidden"));
+    authorization["authorizers"] = json!([rbac, { "type": "Webhook", "name": "hook", "webhook": {
+        "timeout": "30s", "failurePolicy": "Deny", "subjectAccessReviewVersion": "v1",
+        "connectionInfo": { "type": "KubeConfigFile", "kubeConfigFile": kubeconfig },
+    } }]);
+    write(&host, "authorization.yaml", &authorization);
+    eventually("the added webhook allows the request", || {
+        let (succeeded, said) = run(&host, "--as=jane get namespaces", "");
+        require(succeeded, &said)
+    });
+
+    good(&host, "get serviceaccounts --selector=last-request", "");
+    host.stop();
+    eventually("the unfinished batch was sent at shutdown", || {
+        require(
+            bodies.try_iter().any(|body| body.contains("EventList") && body.contains("last-request")),
+            "not yet",
+        )
+    });
 }

@@ -119,3 +119,32 @@ async fn slices_have_hints_and_endpoints_omit_pods_without_the_port() {
         json!({ "forZones": [{ "name": "z" }], "forNodes": [{ "name": "n1" }] })
     );
 }
+
+#[tokio::test]
+async fn topology_hints_start_once_every_node_has_a_zone() {
+    let cluster = Cluster::start().await;
+    for name in ["a", "b"] {
+        cluster.create("", "pods", pod(name, "i")).await;
+        cluster.until(("", "pods", name), |pod| pod["status"]["phase"] == "Running").await;
+    }
+    cluster.add_node("n2").await;
+    let metadata = json!({ "name": "web", "annotations": { "service.kubernetes.io/topology-mode": "Auto" } });
+    let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 80 }] });
+    cluster.create("", "services", json!({ "metadata": metadata, "spec": spec })).await;
+    cluster.until_event("web", "TopologyAwareHintsDisabled").await;
+    for (name, zone) in [("n1", "y"), ("n2", "z")] {
+        cluster
+            .edit(("", "nodes", name), move |node| {
+                node["metadata"]["labels"]["topology.kubernetes.io/zone"] = zone.into()
+            })
+            .await;
+    }
+    let serves = |slice: &Value, zone: &str| {
+        (0..2_usize).any(|at| slice["endpoints"][at]["hints"]["forZones"][0]["name"] == zone)
+    };
+    cluster
+        .until_all("discovery.k8s.io", "endpointslices", |all| {
+            all.iter().any(|slice| serves(slice, "y") && serves(slice, "z"))
+        })
+        .await;
+}

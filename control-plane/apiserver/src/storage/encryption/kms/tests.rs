@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use base64::Engine;
 use serde_json::json;
 use skiff_store_api::watch::{WatchItem, WatchSpec};
 
@@ -29,8 +30,10 @@ impl Plugin {
         let key_id = self.key.to_string();
         Some(match method {
             _ if self.is_down => return None,
-            STATUS => StatusResponse { version: "v2".into(), healthz: "ok".into(), key_id }.encode_to_vec(),
-            ENCRYPT => {
+            "/v2.KeyManagementService/Status" => {
+                StatusResponse { version: "v2".into(), healthz: "ok".into(), key_id }.encode_to_vec()
+            }
+            "/v2.KeyManagementService/Encrypt" => {
                 let ciphertext = invert(EncryptRequest::decode(request).ok()?.plaintext);
                 let annotations = [("kms.example.com".to_owned(), vec![7])].into();
                 EncryptResponse { ciphertext, key_id, annotations }.encode_to_vec()
@@ -111,4 +114,27 @@ async fn another_server_reads_through_the_plugin_and_an_outage_hides_no_object()
     let page = reader.page("secrets", "", &start, 0).await.unwrap();
     assert!(page.pairs.len() == 2 && page.pairs.iter().all(|kv| kv.value == "{}"));
     assert_eq!(plugin.lock().decryptions, 1);
+}
+
+/// The Secret `default/b` as kube-apiserver 1.34 stored it with such a plugin.
+const RECORDED: &str = "\
+    azhzOmVuYzprbXM6djI6cDoKmwPKs2nudEwTZQvp1GG5JAGpgrYe7MuDPzV3ZQ+Agqdr7utIps2Mse9gqjOYayT0mLQ+TA8JehRm\
+    wagZdF03C3snP2T2ajudhsW7jejEMk/zNlhhp7kRs26n104WDtvHNC/BVdkoAOkuHScATTlKrPIgbXyj7Pvjcg6BzBfUXM02c2sb\
+    8AI1nbwGAiOfLE+J6sOPS99xkvKxEKs9M/wEqTN/LZFVHn/j2lp6Hh+3yFHizZ8K2CJz82KK71tsIc38S5piWJKmHBiMp38mdiTp\
+    sTs3KwAsAo3zsb/HHsG2wVRH6gNFUaTRyfgfGFgydQlpVXGShPIO1EhDnG2ZzLogw582jRnYbtRFz/p5sFn7dYzKPGkaLC1ccbVl\
+    GLllqcKrJD/Wf9QUO2+xvvuyNGCLRsEBwx44fOmUmla0VJ0C6qqUqOJn8ObQHEaPe2ODytTUp6aKfkxkg+NcC5Q4nMlij+CHdJ3j\
+    nYCRBeaYU1w1gLLWw0FcTOdQXdSsa1uxYOERGh8L97thcvz18aHry3USk92T9E+K2clTAZizTvcSATAaIKr0OQ18UZ+PcrFkSu1K\
+    LV5aYFndpTIB2IJ0ti/94UnGIhQKD2ttcy5leGFtcGxlLmNvbRIBBygB";
+
+#[tokio::test]
+async fn a_value_of_kube_apiserver_is_read_and_is_current() {
+    let dir = tempfile::tempdir().unwrap();
+    let kms = Kms::new("p", &Plugin::start(&dir).1, Duration::from_secs(60));
+    let stored = base64::engine::general_purpose::STANDARD.decode(RECORDED).unwrap();
+    kms.prepare_read(&stored).await.unwrap();
+    assert!(
+        kms.decrypt(b"/registry/secrets/default/b", &stored).unwrap().starts_with(br#"{"kind":"Secret""#)
+    );
+    kms.prepare_write().await.unwrap();
+    assert!(kms.is_current(&stored));
 }
