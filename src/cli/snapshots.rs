@@ -75,7 +75,7 @@ const FLAGS: &[Flag] = &[
     COMPRESS.or(&["snapshot-compress"]),
     COMPRESSION.or(&["snapshot-compression"]),
     KEY_FILE.or(&["snapshot-key-file"]),
-    flag("output", Choice(&["text", "table", "json", "yaml"]), "text", "Output format.").or(&["o"]),
+    flag("output", Choice(&["text", "table", "json", "yaml", "wide", "name"]), "text", "Output format; wide and name are only for get.").or(&["o"]),
     flag("namespace", Text, "", "For get: namespace of the objects. Defaults to default if a kind is given.").or(&["n"]),
     flag("all-namespaces", Bool, "false", "For get: select objects in all namespaces.").or(&["A"]),
     flag("show-secrets", Bool, "false", "For get: show the values of Secrets."),

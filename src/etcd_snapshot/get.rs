@@ -47,6 +47,8 @@ async fn get(invocation: &Invocation) -> Result<String, String> {
         format: match settings.text("output") {
             "json" => Format::Json,
             "yaml" => Format::Yaml,
+            "wide" => Format::Wide,
+            "name" => Format::Name,
             _ => Format::Table,
         },
         show_secrets: settings.bool("show-secrets"),

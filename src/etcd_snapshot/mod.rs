@@ -111,6 +111,9 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if let Some(flag) = of_get.filter(|_| subcommand.names != get::GET.names) {
         return usage_error(&format!("--{flag} is only for get"));
     }
+    if matches!(settings.text("output"), "wide" | "name") && subcommand.names != get::GET.names {
+        return usage_error(&format!("--output {} is only for get", settings.text("output")));
+    }
     let invocation = Invocation { settings, args: words.collect() };
     match remote::wait_for(unless_interrupted((subcommand.run)(&invocation))) {
         Ok(text) => {

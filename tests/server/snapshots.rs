@@ -100,6 +100,10 @@ fn objects_are_read_from_the_history_and_from_a_snapshot() {
     };
     assert!(get("secrets -n shop").unwrap().starts_with("NAME   TYPE     DATA   AGE\ndb     Opaque   1 "));
     assert!(get("secret/db -n shop -o yaml --show-secrets").unwrap().contains("\n  password: b2xk\n"));
+    assert_eq!(get("secrets -n shop -o name").unwrap(), "secret/db\n");
+    assert!(
+        get("svc -A -o wide").unwrap().contains("SELECTOR") && !get("svc -A").unwrap().contains("SELECTOR")
+    );
     let list: Value = serde_json::from_str(&get("ns,secrets -n shop -o json").unwrap()).unwrap();
     assert_eq!(list["items"].as_array().unwrap().last().unwrap()["data"], json!({"password": "***"}));
     for (line, cause) in [

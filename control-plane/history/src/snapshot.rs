@@ -22,6 +22,10 @@ use crate::{Selector, redact, text};
 pub enum Format {
     /// A table for each kind, with its printer columns.
     Table,
+    /// The same with all columns.
+    Wide,
+    /// `KIND/NAME`, one on each line.
+    Name,
     /// The object, or a `List`.
     Json,
     /// The same as YAML.
@@ -81,7 +85,16 @@ impl Get {
         {
             return Err(Error::NotFound(format!("{kind}/{name}")));
         }
-        if self.format != Format::Table {
+        if self.format == Format::Name {
+            for (key, version) in &versions {
+                let found = reader.object(key, *version)?;
+                let name =
+                    text::qualified_name(&found.group, object::text(&found.value, "kind"), &found.name);
+                write(&format!("{}\n", text::printable(&name)))?;
+            }
+            return Ok(versions.len());
+        }
+        if matches!(self.format, Format::Json | Format::Yaml) {
             return self.documents(&mut reader, &versions, write).map(|()| versions.len());
         }
         let mut keys = versions.keys().filter_map(|key| Key::parse(key));
@@ -135,7 +148,7 @@ impl Get {
             let mut rows: Vec<Vec<String>> = Vec::new();
             for (key, path, version) in of_kind {
                 let value = reader.object(path, *version)?.value;
-                let mut cells = cells(&reader.kinds, key, &value);
+                let mut cells = cells(&reader.kinds, key, &value, self.format == Format::Wide);
                 if of_kind.len() < keys.len()
                     && let Some((_, name)) = cells.iter_mut().find(|(header, _)| header == "Name")
                 {
@@ -155,8 +168,8 @@ impl Get {
     }
 }
 
-/// The header and the cell of each of an object's default columns.
-fn cells(kinds: &Kinds, key: &Key<'_>, value: &Value) -> Vec<(String, String)> {
+/// The header and the cell of each of an object's columns.
+fn cells(kinds: &Kinds, key: &Key<'_>, value: &Value, wide: bool) -> Vec<(String, String)> {
     let now = object::now();
     let shown = |cell: Value| match cell {
         Value::String(text) => text,
@@ -164,13 +177,13 @@ fn cells(kinds: &Kinds, key: &Key<'_>, value: &Value) -> Vec<(String, String)> {
         other => other.to_string(),
     };
     if let Some(resource) = key.builtin {
-        let columns = resource.columns.iter().filter(|column| !column.wide);
+        let columns = resource.columns.iter().filter(|column| wide || !column.wide);
         return columns.map(|column| (column.name.to_owned(), shown(column.cell.of(value, now)))).collect();
     }
     let mut cells = vec![("Name".to_owned(), key.name.to_owned())];
     for column in kinds.columns(key.prefix) {
         let definition = column.definition();
-        if definition["priority"].as_i64().unwrap_or(0) == 0 {
+        if wide || definition["priority"].as_i64().unwrap_or(0) == 0 {
             cells.push((object::text(&definition, "name").to_owned(), shown(column.cell(value, now))));
         }
     }
