@@ -36,7 +36,7 @@ pub(crate) struct PodInfo {
     /// Empty until it is bound.
     pub(crate) node_name: String,
     /// Its `schedulerName`, unless that is the default.
-    scheduler_name: Option<Box<str>>,
+    pub(crate) scheduler_name: Option<Box<str>>,
     /// Whether it has `schedulingGates`.
     pub(crate) is_gated: bool,
     /// Whether it has a deletionTimestamp.
