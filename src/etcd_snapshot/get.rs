@@ -10,7 +10,7 @@ use skiff_history::text::printable;
 use skiff_token::Token;
 
 use super::{Invocation, Subcommand};
-use crate::history::{read_progress, selector};
+use crate::history::{namespace_hint, read_progress, selector};
 
 pub(super) const GET: Subcommand = Subcommand {
     names: &["get"],
@@ -55,10 +55,12 @@ async fn get(invocation: &Invocation) -> Result<String, String> {
         password: token.as_ref().map(token::password_of),
         encryption: encryption.into(),
     };
+    let hint = namespace_hint(settings, &get.selector);
     match get.print(std::io::stdout(), read_progress()).await {
-        Ok(0) => eprintln!("No resources found."),
+        Ok(0) => eprintln!("No resources found{hint}."),
         Ok(_) => {}
         Err(Error::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {}
+        Err(error @ Error::NotFound(_)) => return Err(printable(&format!("{error}{hint}"))),
         Err(error @ Error::MissingKey(_)) => {
             return Err(printable(&format!("{error} (--etcd-token, --encryption-provider-config)")));
         }

@@ -18,11 +18,12 @@ pub(super) async fn run(settings: &Settings, args: &[String]) -> Result<(), Stri
         diff: settings.bool("diff"),
         show_secrets: settings.bool("show-secrets"),
     };
+    let hint = super::namespace_hint(settings, &query.selector);
     let listing = super::client::changes(settings, query).await?;
     let (page, notes) = match settings.text("output") {
         "json" => (text::json(&serde_json::json!(listing)), String::new()),
         _ if listing.changes.is_empty() => {
-            (String::new(), format!("No changes found.\n{}", summary(&listing)))
+            (String::new(), format!("No changes found{hint}.\n{}", summary(&listing)))
         }
         _ => (table(&listing.changes), format!("\n{}", summary(&listing))),
     };

@@ -43,6 +43,9 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
 
 /// The objects that `KIND[/NAME]` or `KIND NAME`, `-n` and `-A` select.
 pub(crate) fn selector(settings: &Settings, args: &[String]) -> Result<Selector, String> {
+    if args.len() > 2 || args.len() == 2 && args.iter().any(|arg| arg.contains('/')) {
+        return Err(format!("expected one KIND or KIND/NAME, but got {:?}", args.join(" ")));
+    }
     let target = (!args.is_empty()).then(|| args.join("/"));
     let namespace = match (settings.text("namespace"), settings.bool("all-namespaces")) {
         ("", false) if target.is_some() => Some("default"),
@@ -51,6 +54,12 @@ pub(crate) fn selector(settings: &Settings, args: &[String]) -> Result<Selector,
         (_, true) => return Err("set either --namespace or --all-namespaces, not both".to_owned()),
     };
     Selector::parse(target.as_deref(), namespace).map_err(|error| error.to_string())
+}
+
+/// For a message that nothing was found: `-n` may have been forgotten.
+pub(crate) fn namespace_hint(settings: &Settings, selector: &Selector) -> &'static str {
+    let is_implied = selector.namespace.is_some() && settings.text("namespace").is_empty();
+    if is_implied { " (without -n, the namespace is default)" } else { "" }
 }
 
 fn point(settings: &Settings) -> Result<Point, String> {

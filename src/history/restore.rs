@@ -89,7 +89,11 @@ async fn read(settings: &Settings, selector: Selector, point: &Point) -> Result<
     state.warnings.iter().for_each(|warning| eprintln!("Warning: {}", printable(warning)));
     let (mut objects, mut by_name) = (std::mem::take(&mut state.objects), selector.name.is_some());
     let Some(first) = objects.first() else {
-        return Err(printable(&format!("no such object at revision {} in {}", state.revision, state.source)));
+        let hint = super::namespace_hint(settings, &selector);
+        return Err(printable(&format!(
+            "no such object at revision {} in {}{hint}",
+            state.revision, state.source
+        )));
     };
     if by_name
         && *point == Point::BeforeDeletion

@@ -95,6 +95,10 @@ fn objects_are_read_from_the_history_and_from_a_snapshot() {
     let is_complete = ["kubectl-create", " delete ", "-  password:"].iter().all(|part| listed.contains(part));
     assert!(output.status.success() && is_complete && !listed.contains("b2xk"), "{output:?}");
 
+    let output = host.skiff(&["history", "restore", "secret/db"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("no deletion of secret/db in namespace default"), "{error}");
+
     let get = |line: &str| {
         snapshot(host, &["get", "before"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
     };
@@ -107,7 +111,8 @@ fn objects_are_read_from_the_history_and_from_a_snapshot() {
     let list: Value = serde_json::from_str(&get("ns,secrets -n shop -o json").unwrap()).unwrap();
     assert_eq!(list["items"].as_array().unwrap().last().unwrap()["data"], json!({"password": "***"}));
     for (line, cause) in [
-        ("secret/db", "not found"),
+        ("secret/db", "not found (without -n, the namespace is default)"),
+        ("secret/db cm/a", "expected one KIND"),
         ("secrts", "unknown kind"),
         ("secrets -A --etcd-token=another", "a key that is missing"),
     ] {

@@ -175,9 +175,12 @@ impl Filter {
         })
     }
 
-    /// Whether it matches a single key.
-    pub(crate) fn is_single(&self) -> bool {
-        matches!(self.patterns[..], [Pattern { prefix: Some(_), namespace: Some(_), name: Some(_) }])
+    /// If it matches a single key, the namespace of that; empty for a cluster-scoped object.
+    pub(crate) fn single_namespace(&self) -> Option<&str> {
+        match &self.patterns[..] {
+            [Pattern { prefix: Some(_), namespace, name: Some(_) }] => namespace.as_deref(),
+            _ => None,
+        }
     }
 
     /// A prefix of all keys that it matches.

@@ -128,13 +128,16 @@ impl Cluster<'_> {
             (selector.kind, selector.name) = (Some("namespace".to_owned()), selector.namespace.take());
         }
         let filter = self.filter(&selector)?;
-        if !filter.is_single() {
+        let Some(namespace) = filter.single_namespace() else {
             return Err(Error::Invalid(
                 "select one object or one namespace, or set --to-time, --to-revision or --snapshot"
                     .to_owned(),
             ));
+        };
+        let mut name = [selector.kind, selector.name].map(Option::unwrap_or_default).join("/");
+        if !namespace.is_empty() {
+            name.extend([" in namespace ", namespace]);
         }
-        let name = [selector.kind, selector.name].map(Option::unwrap_or_default).join("/");
         let (mut found, mut is_recreated) = (None, false);
         self.walk(&filter, i64::MIN, &mut |reader, edit, gap| {
             let mut is_intact = |version: Option<Version>| match version {
