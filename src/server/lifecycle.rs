@@ -152,7 +152,7 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         return opened.map(drop);
     };
     let (stop_ports, stop) = Stop::new();
-    let mut ports = JoinSet::new();
+    let (mut ports, mut own_node) = (JoinSet::new(), JoinSet::new());
     let mut background = JoinSet::new();
     let address_checked = match data.node().filter(|_| identity.is_fallback) {
         Some(node) => fallback_address::check_members(&node, identity.etcd_address).await,
@@ -174,7 +174,7 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
             early_node.stop().await;
             if let Some(node) = super::node::run(config, &identity, supervisor, api, heartbeats, stop.clone())
             {
-                ports.spawn(node);
+                own_node.spawn(node);
             }
             was_serving = true;
             tokio::select! {
@@ -213,10 +213,7 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         // The node stops its pods if the server was removed, or the host is going down.
         let stops_pods = config.agent.is_some() && (is_removed || PodShutdown::host_is_stopping().await);
         let timeout = DRAIN_TIMEOUT + if stops_pods { PodShutdown::HOST_TIMEOUT } else { Duration::ZERO };
-        if tokio::time::timeout(timeout, process::join_all(&mut ports)).await.is_err() {
-            tracing::warn!("timed out draining requests; closing the remaining connections");
-            ports.shutdown().await;
-        }
+        drain(ports, own_node, timeout).await;
         if let Some(tunnels) = tunnels {
             tunnels.close();
         }
@@ -234,6 +231,20 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         }
     }
     ended
+}
+
+/// Waits for the tasks to end, and aborts those that are late. A dead client holds its connection open, so the ports
+/// do not get the time that the node may need for its pods.
+async fn drain(mut ports: JoinSet<()>, mut node: JoinSet<()>, node_timeout: Duration) {
+    let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
+    if tokio::time::timeout(node_timeout, process::join_all(&mut node)).await.is_err() {
+        tracing::warn!("timed out stopping the node");
+        node.shutdown().await;
+    }
+    if tokio::time::timeout_at(deadline, process::join_all(&mut ports)).await.is_err() {
+        tracing::warn!("timed out draining requests; closing the remaining connections");
+        ports.shutdown().await;
+    }
 }
 
 fn signals() -> Result<process::Signals, String> {
@@ -259,4 +270,19 @@ async fn stay_out() -> Result<(), String> {
     process::notify(&format!("STATUS={MESSAGE}"));
     signals.next().await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shutdown_waits_for_pods_longer_than_for_connections() {
+        let task = |seconds| JoinSet::from_iter([tokio::time::sleep(Duration::from_secs(seconds))]);
+        for (connection, pods, expected) in [(2, 1, 2), (999, 1, 5), (999, 30, 30), (1, 999, 65)] {
+            let started = tokio::time::Instant::now();
+            drain(task(connection), task(pods), Duration::from_secs(65)).await;
+            assert_eq!(started.elapsed().as_secs(), expected);
+        }
+    }
 }

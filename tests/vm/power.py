@@ -3,6 +3,8 @@
 import json
 import random
 import re
+import socket
+import ssl
 import time
 
 from guest import Guest
@@ -22,10 +24,24 @@ def reboot_without_delay(server: Guest) -> None:
     assert not re.findall(DELAYS, log), re.findall(DELAYS, log)
 
 
+def dead_client(server: Guest) -> ssl.SSLSocket:
+    """An HTTP/2 connection to the API that sends its preface and settings, and then answers nothing."""
+    context = ssl.create_default_context(cafile=server.dir / "server-ca.crt")
+    context.set_alpn_protocols(["h2"])
+    connection = context.wrap_socket(socket.create_connection((server.address, 6443), 120), server_hostname=server.address)
+    connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))
+    return connection
+
+
 def reboot(cluster: Cluster) -> None:
     """By default the same pods run again."""
     uid = cluster.web.pod()["metadata"]["uid"]
-    reboot_without_delay(cluster.server)
+    with dead_client(cluster.server):
+        reboot_without_delay(cluster.server)
+    log = cluster.server.sh("journalctl -b -1 -u skiff -o short-unix -n 100")
+    pods, drained = (re.findall(rf"(?m)^(\d+).*{text}", log) for text in ("stopped this node's pods", "timed out draining"))
+    # Connections get 5 s by the guest's clock, not the minute that pods get.
+    assert pods and drained and int(drained[-1]) - int(pods[-1]) < 30, log
     cluster.web.wait().reaches("web")
     assert cluster.web.pod()["metadata"]["uid"] == uid
 
