@@ -96,6 +96,13 @@ fn a_node_reports_the_throttling_and_the_traffic_of_a_pod() {
     wait_positive(|| scrape(""), names, &["kubernetes.io/projected"]);
     wait_positive(|| scrape("/slis"), "kubernetes_healthcheck", &["syncloop"]);
 
+    let spec = "restartPolicy: Never\nvolumes: [{name: v, downwardAPI: {}}]\n\
+        containers: [{script: 'exit 0', volumeMounts: [{name: v, mountPath: /v}]}]";
+    ns.create_pod("finished", spec);
+    eventually("a finished pod's volume no longer counts", || {
+        expect_eq(sum(&scrape("")?, "volume_manager_total_volumes", &["downward-api"]), Some(0.0))
+    });
+
     let proxy = || shared::vxlan().agents[0].host.try_script("curl -sS -m 60 http://127.0.0.1:10249/metrics");
     let names = "kubeproxy_sync_proxy_rules_duration_seconds_count process_cpu_seconds_total rest_client_requests_total";
     wait_positive(proxy, names, &[]);

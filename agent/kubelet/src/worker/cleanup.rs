@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
-use skiff_volumes::TearDownError;
+use skiff_volumes::{PodVolumes, TearDownError};
 
 use super::Worker;
 use crate::job::blocking;
@@ -125,6 +125,8 @@ impl Worker {
                 removed => removed?,
             }
             self.context.user_namespaces.release(&self.handle.uid);
+            // The worker of a finished pod stays, and its volumes would count in the metrics.
+            self.volumes = PodVolumes::new(self.context.config.pod_dir(&self.handle.uid));
             self.is_torn_down = true;
         }
         for sandbox in self.view.sandboxes.iter().filter(|_| everything) {
