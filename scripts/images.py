@@ -28,7 +28,7 @@ CA_BUNDLE = "etc/ssl/certs/ca-certificates.crt"
 SKIFF_REPOSITORY = "skiff.invalid/skiff"
 SKIFF_TAG = (ROOT / "VERSION").read_text().strip().replace("+", "-")
 # What deploy/upgrade/upgrade.sh runs within its image.
-APPLETS = "awk cat chroot cmp cp dirname env grep rm sed sh sleep timeout uname"
+APPLETS = "awk cat chroot cmp cp date dirname env grep rm sed sh sleep timeout uname"
 # Of each stand-in: the script that installs the program, the program, its place in the image, and the user.
 STAND_INS = {
     "HELM": ("tests/kubernetes.sh", "kubernetes/bin/helm", "usr/bin/helm", "1000"),

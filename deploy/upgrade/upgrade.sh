@@ -40,6 +40,16 @@ pid_of() { # pid_of <unit>
     esac
 }
 is_current() { cmp -s "/proc/$(pid_of "$1")/exe" "$RELEASE/bin/skiff"; }
+containerd_answers() { on_host "$binary" ctr version >/dev/null 2>&1; }
+
+wait_until() { # wait_until <failure> <command>...
+    failure=$1 deadline=$(($(date +%s) + RESTART_SECONDS))
+    shift
+    until "$@"; do
+        [ "$(date +%s)" -lt $deadline ] || die "$failure after $RESTART_SECONDS s"
+        sleep 1
+    done
+}
 
 # Goes by the running binary, so that it also completes a job that was interrupted after the install.
 restart() { # restart <unit>
@@ -54,11 +64,7 @@ restart() { # restart <unit>
             *) kill "$pid" ;;
         esac
     fi
-    waited=0
-    until is_current "$1"; do
-        [ $((waited += 1)) -le $RESTART_SECONDS ] || die "$name does not run the new binary after $RESTART_SECONDS s"
-        sleep 1
-    done
+    wait_until "$name does not run the new binary" is_current "$1"
     say "$name runs $VERSION"
 }
 
@@ -82,7 +88,11 @@ upgrade() {
     ! on_host test -d "${binary%/*/*}/lib/skiff/lib" || skips_runtime=false
     on_host INSTALL_SKIFF_SYSTEMD_DIR="$UNIT_DIR" INSTALL_SKIFF_SKIP_RUNTIME=$skips_runtime INSTALL_SKIFF_SYMLINK=skip \
         INSTALL_SKIFF_SKIP_ENABLE=true sh $COPY/install.sh
+    runs_containerd=true
+    containerd_answers || runs_containerd=false
     for unit in $units; do restart "$unit"; done
+    # containerd loses the exit code of a container that ends while it is down, which would fail this pod.
+    ! $runs_containerd || wait_until "containerd does not answer" containerd_answers
 }
 
 # --request-timeout would make kubectl ignore the pod's credentials.

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs the upgrade image's entrypoint on a machine of upgrade.rs, which is its own /host. The releases are scripts
-# that print a version.
+# that print a version; their ctr fails once after each restart.
 set -eu
 [ -f /srv/upgrade.sh ] || { echo "this runs only within the test's machine" >&2 && exit 2; }
 set -x
@@ -8,7 +8,7 @@ set -x
 release() { # release <version>
     mkdir -p /srv/release/bin
     cp /srv/install.sh /srv/upgrade.sh /srv/release/
-    printf '#!/bin/sh\necho "Skiff Version: %s"\n' "$1" >/srv/release/bin/skiff
+    printf '#!/bin/sh\n[ "$1" != ctr ] || ! rm /srv/runtime-down || exit 1\necho "Skiff Version: %s"\n' "$1" >/srv/release/bin/skiff
     chmod 755 /srv/release/bin/skiff
     (cd /srv/release && sha256sum bin/skiff >SHA256SUMS)
 }
@@ -33,7 +33,7 @@ before=$(settings)
 # The service, which SIGTERM starts again from the installed binary.
 (
     start() { echo >>/srv/starts && cp /usr/local/bin/skiff /srv/process/exe; }
-    trap start TERM
+    trap ': >/srv/runtime-down; start' TERM
     start
     while :; do sleep 0.1 || true; done
 ) >/dev/null 2>&1 &
@@ -46,6 +46,7 @@ echo $service >/run/openrc/options/skiff-agent/child_pid
 release v1.36.0+skiff10
 job
 runs skiff10 2
+[ ! -e /srv/runtime-down ]
 job upgrade
 runs skiff10 2
 
