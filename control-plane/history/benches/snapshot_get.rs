@@ -35,7 +35,8 @@ async fn write_snapshot(dir: &Path) {
     let (name, notes) = ("large".to_owned(), Notes::new("bench", 0));
     let save = Save { name, kind: Kind::OnDemand, notes, since: None, compression: Compression::None };
     let repository = Repository::new(vec![Arc::new(Folder::new(dir.join("server/db/snapshots")))]);
-    repository.save(store, &save, &Silent).await.expect("a snapshot");
+    let saved = repository.save(store, &save, &Silent).await.expect("a snapshot");
+    println!("{OBJECTS} objects, {} MiB", saved.kept[0].size >> 20);
 }
 
 fn peak_kib(pid: u32) -> Option<u64> {
