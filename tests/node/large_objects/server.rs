@@ -100,7 +100,10 @@ impl Server {
 
     /// The start of one warning for each reason.
     pub(super) fn warnings(&self, tenant: &Tenant) -> BTreeMap<String, String> {
-        let warnings = self.events(tenant).into_iter().filter(|event| event["type"] == "Warning");
+        // The first scene's Secret is no pull secret.
+        let counts =
+            |it: &Value| it["type"] == "Warning" && it["reason"] != "FailedToRetrieveImagePullSecret";
+        let warnings = self.events(tenant).into_iter().filter(counts);
         warnings
             .map(|it| (text(&it["reason"]).to_owned(), format!("{:.160}", text(&it["message"]))))
             .collect()

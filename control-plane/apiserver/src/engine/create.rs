@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::{
-    Engine, RequestContext, Target, canonicalize, metadata, storage_prefix, storage_version, subresource,
-    validate,
+    Engine, RequestContext, Target, canonicalize, metadata, storage_prefix, storage_version, struct_size,
+    subresource, validate,
 };
 use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
@@ -59,8 +59,9 @@ impl Engine {
         applied: bool,
     ) -> Result<Value> {
         metadata::fill_system_fields(&mut new, resource, namespace)?;
-        resource.set_defaults(&mut new);
         let schema = &resource.schema()?;
+        struct_size::check(resource, schema, &new, &Value::Null)?;
+        resource.set_defaults(&mut new);
         let mut new = normalize(new, schema)?;
         metadata::dedup_owner_references(ctx, &mut new);
         if !applied {

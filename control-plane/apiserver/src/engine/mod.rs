@@ -6,6 +6,7 @@
 //! * `subresource`: the fields that each subresource reads and writes.
 //! * `metadata`: the system fields of ObjectMeta.
 //! * `storage_version`: conversion between served and storage versions.
+//! * `struct_size`: the limit on lists of large structs.
 //! * `unreadable`: stored objects that cannot be decoded.
 //! * `event_ttl`: the expiry of Events.
 //! * `service_allocator`: the ClusterIP allocator and the NodePort allocator.
@@ -26,6 +27,7 @@ mod metadata;
 mod read;
 mod service_allocator;
 mod storage_version;
+mod struct_size;
 mod subresource;
 mod unreadable;
 mod update;

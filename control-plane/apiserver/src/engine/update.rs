@@ -8,7 +8,7 @@ use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{
     Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, canonicalize, change, is_same, metadata,
-    storage_prefix, storage_version, subresource, validate,
+    storage_prefix, storage_version, struct_size, subresource, validate,
 };
 use crate::admission::Operation;
 use crate::error::{Cause, Error, Result};
@@ -177,6 +177,7 @@ impl Engine {
         };
         metadata::preserve_immutable(&mut new, live)?;
         let schema = &resource.schema()?;
+        struct_size::check(resource, schema, &new, live)?;
         let mut new = defaulted(target, new, schema)?;
         // A Binding was admitted as such, and has no field manager.
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
