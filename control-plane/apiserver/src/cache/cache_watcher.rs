@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use skiff_store_api::pb::mvccpb::Event;
 use skiff_store_api::watch::WatchItem;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
+use super::replay::Replay;
 use super::{Cache, Change, cacher};
 use crate::error::{Error, Result};
 use crate::storage::Watch;
@@ -35,12 +37,23 @@ pub struct CacheWatcher {
     history: Option<Watch>,
     /// Events received from it but not yet delivered, which keeps `next` cancel-safe.
     unread: Option<(i64, Vec<Event>)>,
+    /// The task that has taken those events, if any.
+    decoding: Option<JoinSet<Result<WatchBatch>>>,
+    replay: Option<Arc<Replay>>,
 }
 
 impl CacheWatcher {
     pub(super) fn new(cache: Arc<Cache>, after: i64) -> CacheWatcher {
         let revision = cache.revision.subscribe();
-        CacheWatcher { cache, seen: after, revision, history: None, unread: None }
+        CacheWatcher {
+            cache,
+            seen: after,
+            revision,
+            history: None,
+            unread: None,
+            decoding: None,
+            replay: None,
+        }
     }
 
     /// Requests a progress notification; [`CacheWatcher::next`] returns one if the revision has advanced.
@@ -56,7 +69,7 @@ impl CacheWatcher {
         loop {
             if let Some(batch) = self.next_from_cache() {
                 self.seen = batch.revision;
-                (self.history, self.unread) = (None, None);
+                self.leave_history();
                 return Ok(batch);
             }
             if self.cache.terminated.load(Ordering::Acquire) {
@@ -65,6 +78,7 @@ impl CacheWatcher {
             if self.is_behind() {
                 return self.read_history().await;
             }
+            self.leave_history();
             // The sender lives in the cache, which this watcher keeps alive.
             let _ = self.revision.changed().await;
         }
@@ -87,7 +101,26 @@ impl CacheWatcher {
         Some(WatchBatch { changes, revision })
     }
 
+    fn leave_history(&mut self) {
+        (self.history, self.unread, self.decoding, self.replay) = (None, None, None, None);
+    }
+
     async fn read_history(&mut self) -> Result<WatchBatch> {
+        loop {
+            if let Some(decoded) = self.decoding.get_or_insert_default().join_next().await {
+                let batch = decoded.map_err(Error::internal).and_then(|batch| batch);
+                match &batch {
+                    Ok(batch) => self.seen = batch.revision,
+                    // Another call must not skip the lost events.
+                    Err(_) => self.leave_history(),
+                }
+                return batch;
+            }
+            self.start_decoding().await?;
+        }
+    }
+
+    async fn start_decoding(&mut self) -> Result<()> {
         if self.unread.is_none() {
             self.unread = Some(self.wait_for_history().await?);
         }
@@ -95,18 +128,23 @@ impl CacheWatcher {
             return Err(Error::internal("the storage watch was closed"));
         };
         self.cache.convert(cacher::pairs(events)).await?;
-        let (revision, seen) = (*revision, self.seen);
-        let changes = events.iter().map(|event| {
-            let is_new = event.kv.as_ref().is_some_and(|kv| kv.version == 1);
-            if event.prev_kv.is_none() && !is_new {
-                return Err(Error::expired(format!("too old resource version: {seen}")));
-            }
-            Ok(Arc::new(Change::read(&self.cache.resource, event, None).0))
-        });
-        let mut changes = changes.collect::<Result<Vec<_>>>()?;
-        changes.retain(|change| !change.is_empty());
-        (self.seen, self.unread) = (revision, None);
-        Ok(WatchBatch { changes, revision })
+        let is_new = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.version == 1);
+        if events.iter().any(|event| event.prev_kv.is_none() && !is_new(event)) {
+            return Err(Error::expired(format!("too old resource version: {}", self.seen)));
+        }
+        let (revision, events) = (*revision, std::mem::take(events));
+        self.unread = None;
+        let changes = self.join_replay().decode(self.cache.resource.clone(), events);
+        let batch = async move { changes.await.map(|changes| WatchBatch { changes, revision }) };
+        self.decoding.get_or_insert_default().spawn(batch);
+        Ok(())
+    }
+
+    fn join_replay(&mut self) -> Arc<Replay> {
+        let mut shared = self.cache.replay.lock();
+        let replay = shared.upgrade().unwrap_or_default();
+        *shared = Arc::downgrade(&replay);
+        self.replay.insert(replay).clone()
     }
 
     async fn wait_for_history(&mut self) -> Result<(i64, Vec<Event>)> {

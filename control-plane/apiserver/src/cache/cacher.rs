@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Page size of the initial list.
 const PAGE_SIZE: usize = 1000;
 /// Parsing a larger object would hold up the other tasks of a worker.
-const LARGE_BYTES: usize = 64 << 10;
+pub(super) const LARGE_BYTES: usize = 64 << 10;
 
 /// Lists and watches until the cache is dropped.
 pub(super) async fn run(cache: Arc<Cache>) {

@@ -14,6 +14,7 @@ mod cacher;
 mod capacity;
 mod change;
 mod conversion;
+mod replay;
 #[cfg(test)]
 mod tests;
 mod watch_cache;
@@ -57,6 +58,8 @@ pub struct Cache {
     storage: Storage,
     caches: Weak<Shared>,
     state: Mutex<State>,
+    /// What the watchers share that are behind its history.
+    replay: Mutex<Weak<replay::Replay>>,
     /// The revision that the cache has reached; 0 until it has synced.
     revision: watch::Sender<i64>,
     /// Requests a progress notification from the storage watch.
@@ -236,6 +239,7 @@ impl Caches {
                 state: Mutex::default(),
                 revision: watch::Sender::new(0),
                 progress_requested: Notify::new(),
+                replay: Mutex::default(),
                 terminated: AtomicBool::new(false),
                 stop: self.0.stop.clone(),
             });

@@ -30,8 +30,8 @@ pub(super) struct State {
     controlled: HashMap<Box<str>, BTreeSet<String>>,
     /// The revision that the cache has reached.
     pub(super) revision: i64,
-    /// Every change after `oldest`, in order, with the time of its arrival.
-    changes: VecDeque<(Instant, Arc<Change>)>,
+    /// Every change after `oldest`, in order, with the time of its arrival and the bytes that it counts for.
+    changes: VecDeque<(Instant, usize, Arc<Change>)>,
     pub(super) oldest: i64,
     bytes: usize,
     /// The keys of unreadable objects, which are not in `objects`.
@@ -102,22 +102,25 @@ impl State {
 
     /// Applies the changes up to a revision, and evicts the oldest history.
     pub(super) fn advance(&mut self, changes: Vec<(String, Change)>, revision: i64, now: Instant) {
+        let max_bytes = skiff_kube::memory::budget(MEMORY_DIVISOR, MAX_BYTES / 4, MAX_BYTES);
         for (key, change) in changes {
             self.set(key, change.after.clone());
-            self.bytes += change.bytes();
-            self.changes.push_back((now, Arc::new(change)));
+            // Two changes of any size fit: one that is evicted as it arrives sends every watcher to the datastore.
+            let bytes = change.bytes().min(max_bytes / 5 * 2);
+            self.bytes += bytes;
+            self.changes.push_back((now, bytes, Arc::new(change)));
         }
         self.revision = self.revision.max(revision);
-        let max_bytes = skiff_kube::memory::budget(MEMORY_DIVISOR, MAX_BYTES / 4, MAX_BYTES);
-        while let Some((arrived, change)) = self.changes.front() {
+        while let Some((arrived, _, change)) = self.changes.front() {
             let is_stale = self.changes.len() > MIN_CHANGES && now.duration_since(*arrived) > MAX_AGE;
             if !is_stale && self.changes.len() <= MAX_CHANGES && self.bytes <= max_bytes {
                 break;
             }
             // The changes of one revision are evicted together.
             let first = change.revision;
-            while let Some((_, gone)) = self.changes.pop_front_if(|(_, change)| change.revision == first) {
-                self.bytes = self.bytes.saturating_sub(gone.bytes());
+            while let Some((_, bytes, _)) = self.changes.pop_front_if(|(.., change)| change.revision == first)
+            {
+                self.bytes = self.bytes.saturating_sub(bytes);
             }
             self.oldest = first;
         }
@@ -126,9 +129,9 @@ impl State {
     /// About `limit` changes after a revision, never splitting a revision; and the revision up to which they are
     /// complete.
     pub(super) fn after(&self, revision: i64, about: usize) -> (Vec<Arc<Change>>, i64) {
-        let start = self.changes.partition_point(|(_, change)| change.revision <= revision);
+        let start = self.changes.partition_point(|(.., change)| change.revision <= revision);
         let mut taken: Vec<Arc<Change>> = Vec::new();
-        for (_, change) in self.changes.range(start..) {
+        for (.., change) in self.changes.range(start..) {
             match taken.last() {
                 Some(last) if taken.len() >= about && last.revision != change.revision => {
                     let upto = last.revision;
