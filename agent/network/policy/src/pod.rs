@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use skiff_kube::core::Pod;
+use serde::Deserialize;
+use skiff_kube::core::{Container, ContainerPort, Pod, PodSpec, PodStatus};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::{is_sidecar, is_terminal, spec};
 use skiff_kube::{Metadata, Object, Resource};
@@ -135,10 +136,54 @@ impl Metadata for PodInfo {
     }
 }
 
+/// A pod without the parts of its spec that [`PodInfo::new`] does not read, which can be long.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PartialPod {
+    metadata: ObjectMeta,
+    spec: Option<PartialSpec>,
+    status: Option<PodStatus>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialSpec {
+    node_name: Option<String>,
+    host_network: Option<bool>,
+    init_containers: Option<Vec<PartialContainer>>,
+    containers: Option<Vec<PartialContainer>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialContainer {
+    ports: Option<Vec<ContainerPort>>,
+    restart_policy: Option<String>,
+}
+
+fn with_ports(containers: Option<Vec<PartialContainer>>) -> Vec<Container> {
+    let containers = containers.into_iter().flatten().filter(|container| container.ports.is_some());
+    containers
+        .map(|PartialContainer { ports, restart_policy }| Container {
+            ports,
+            restart_policy,
+            ..Container::default()
+        })
+        .collect()
+}
+
 /// Stripped as it is decoded, and not by the informer's transform, so that a list never holds whole pods.
 impl Object for PodInfo {
     fn decode(json: &[u8]) -> Result<PodInfo, serde_json::Error> {
-        Pod::decode(json).map(|pod| PodInfo::new(&pod))
+        let PartialPod { metadata, spec, status } = skiff_kube::decode(json)?;
+        let spec = spec.map(|spec| PodSpec {
+            node_name: spec.node_name,
+            host_network: spec.host_network,
+            init_containers: Some(with_ports(spec.init_containers)),
+            containers: with_ports(spec.containers),
+            ..PodSpec::default()
+        });
+        Ok(PodInfo::new(&Pod { metadata, spec, status }))
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -3,23 +3,28 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use skiff_kube::core::{Container, Pod, PodSpec};
+use serde::Deserialize;
+use skiff_kube::core::{ContainerPort, Pod, PodStatus};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::shared_informer::{SharedInformer, Subscription};
-use skiff_kube::{Api, Client, Object, Selector, pod};
+use skiff_kube::{Api, Client, Metadata, Object, Resource, Selector, pod};
 
 use crate::port::{Conflict, Port};
 
 /// Watches the pods of one node.
 pub(crate) struct HostPorts {
-    informer: SharedInformer<Pod>,
-    subscription: Subscription<Pod>,
+    informer: SharedInformer<PodPorts>,
+    subscription: Subscription<PodPorts>,
 }
 
 impl HostPorts {
     /// Returns when the pods are listed.
     pub(crate) async fn start(client: &Arc<dyn Client>, node: &str) -> HostPorts {
-        let informer = SharedInformer::start(Api::all(client), Selector::field("spec.nodeName", node), strip);
+        let informer = SharedInformer::start(
+            Api::all(client),
+            Selector::field("spec.nodeName", node),
+            |_: &mut PodPorts| {},
+        );
         let mut ports = HostPorts { subscription: informer.subscribe(), informer };
         ports.changed().await;
         ports
@@ -35,27 +40,80 @@ impl HostPorts {
     }
 }
 
-/// Leaves of a pod its identity and, until it ends, its hostPorts.
-fn strip(pod: &mut Pod) {
-    let running = pod::containers(pod).filter(|_| !pod::is_terminal(pod));
-    let ports = running.flat_map(|container| container.ports.iter().flatten());
-    let ports: Vec<_> = ports.filter(|port| port.host_port.is_some()).cloned().collect();
-    let spec = (!ports.is_empty()).then(|| PodSpec {
-        containers: vec![Container { ports: Some(ports), ..Container::default() }],
-        ..PodSpec::default()
-    });
-    let ObjectMeta { name, namespace, uid, resource_version, .. } = std::mem::take(&mut pod.metadata);
-    let metadata = ObjectMeta { name, namespace, uid, resource_version, ..ObjectMeta::default() };
-    *pod = Pod { metadata, spec, status: None };
+/// A pod's identity and, until it ends, its hostPorts.
+#[derive(Clone)]
+struct PodPorts {
+    metadata: ObjectMeta,
+    ports: Vec<ContainerPort>,
+}
+
+/// The rest of a spec, which can be long, is not decoded.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PartialPod {
+    metadata: ObjectMeta,
+    spec: Option<PartialSpec>,
+    status: Option<PodStatus>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialSpec {
+    init_containers: Option<Vec<PartialContainer>>,
+    containers: Option<Vec<PartialContainer>>,
+}
+
+#[derive(Deserialize)]
+struct PartialContainer {
+    ports: Option<Vec<ContainerPort>>,
+}
+
+impl Resource for PodPorts {
+    const API_VERSION: &'static str = Pod::API_VERSION;
+    const GROUP: &'static str = Pod::GROUP;
+    const KIND: &'static str = Pod::KIND;
+    const VERSION: &'static str = Pod::VERSION;
+    const URL_PATH_SEGMENT: &'static str = Pod::URL_PATH_SEGMENT;
+    type Scope = <Pod as Resource>::Scope;
+}
+
+impl Metadata for PodPorts {
+    type Ty = ObjectMeta;
+
+    fn metadata(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn metadata_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
+}
+
+impl Object for PodPorts {
+    fn decode(json: &[u8]) -> Result<PodPorts, serde_json::Error> {
+        let PartialPod { metadata, spec, status } = skiff_kube::decode(json)?;
+        let running = spec.filter(|_| !pod::is_terminal(&Pod { status, ..Pod::default() }));
+        let lists = running.into_iter().flat_map(|spec| [spec.init_containers, spec.containers]).flatten();
+        let ports = lists.flatten().flat_map(|container| container.ports.unwrap_or_default());
+        let ObjectMeta { name, namespace, uid, resource_version, .. } = metadata;
+        Ok(PodPorts {
+            metadata: ObjectMeta { name, namespace, uid, resource_version, ..ObjectMeta::default() },
+            ports: ports.filter(|port| port.host_port.is_some()).collect(),
+        })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        Pod { metadata: self.metadata.clone(), ..Pod::default() }.encode()
+    }
 }
 
 /// Of the loopback addresses a load balancer has only 127.0.0.1, so hostPorts on the others do not count.
-fn of(pod: &Pod) -> impl Iterator<Item = Port> {
+fn of(pod: &PodPorts) -> impl Iterator<Item = Port> {
     let is_loopback = |address: &str| {
         address.parse().is_ok_and(|address: IpAddr| address.is_loopback() && address != Ipv4Addr::LOCALHOST)
     };
-    pod::containers(pod)
-        .flat_map(|container| container.ports.iter().flatten())
+    pod.ports
+        .iter()
         .filter(move |port| !port.host_ip.as_deref().is_some_and(is_loopback))
         .filter_map(|port| Port::new(port.protocol.as_deref(), port.host_port?))
 }
@@ -76,8 +134,8 @@ mod tests {
             let sidecar =
                 json!({"name": "b", "ports": [{"containerPort": 4, "hostPort": 53, "protocol": "UDP"}]});
             let spec = json!({"containers": [main], "initContainers": [sidecar]});
-            let mut pod = serde_json::from_value(json!({"spec": spec, "status": {"phase": phase}})).unwrap();
-            strip(&mut pod);
+            let json = json!({"spec": spec, "status": {"phase": phase}}).to_string();
+            let pod = PodPorts::decode(json.as_bytes()).unwrap();
             let mut ports: Vec<String> = of(&pod).map(|port| port.to_string()).collect();
             ports.sort();
             ports
