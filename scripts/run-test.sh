@@ -17,7 +17,7 @@ short_settings() {
         echo SKIFF_CRASH_SECONDS=15 SKIFF_CORRUPTION_ROUNDS=12 SKIFF_KUBERNETES_OBJECTS=10000
         echo SKIFF_DIFF_SEQUENCES=250 SKIFF_DIFF_SQL_BLOCKS=1 SKIFF_GATEWAY_REQUESTS=800
         ;;
-    skiff.node) echo SKIFF_LARGE_SEED=1 SKIFF_LARGE_CASES=1 SKIFF_LARGE_ITEMS=8000 ;;
+    skiff.node) echo SKIFF_LARGE_SEED=1 SKIFF_LARGE_CASES=1 ;;
     skiff.sql) echo SKIFF_CRASH_SQL_SECONDS=6 SKIFF_MIGRATE_TARGETS=1 ;;
     # The second renewal comes after the first certificates have expired.
     skiff.server) echo SKIFF_RENEWALS=2 SKIFF_RESET_KILLS=3 SKIFF_START_ORDERS=2 ;;

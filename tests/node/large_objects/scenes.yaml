@@ -113,9 +113,10 @@
         - {name: C, valueFrom: {secretKeyRef: {name: a, key: b}}}
         - {name: D, valueFrom: {configMapKeyRef: {name: a, key: b}}}
         - {name: E, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['a']"}}}
+        - {name: F, value: a}
         volumeMounts:
         - {name: empty, mountPath: /v/sub, subPath: a}
-        - {name: empty, mountPath: /v/expr, subPathExpr: $(A)}
+        - {name: empty, mountPath: /v/expr, subPathExpr: $(F)}
         - {name: claim, mountPath: /v/claim}
         - {name: secret, mountPath: /v/secret}
         - {name: config, mountPath: /v/config}
