@@ -122,7 +122,7 @@ async fn a_claim_whose_binding_fails_is_allocated_again() {
 /// Sets a condition of the claim's device, as its driver would.
 async fn report(cluster: &Cluster, kind: &str) {
     let condition = json!({ "type": kind, "status": "True", "reason": kind, "lastTransitionTime": "2026-01-01T00:00:00Z" });
-    let set = |claim: &mut Value| {
+    let set = move |claim: &mut Value| {
         claim["status"]["devices"] =
             json!([{ "driver": "example.com", "pool": "n2", "device": "a", "conditions": [condition] }]);
         Ok(())
