@@ -18,6 +18,9 @@ const QUIET: (f64, Duration) = (0.06, Duration::from_millis(500));
 const SAMPLES: u32 = 5;
 /// Work that goes on for more periods is not waited for; its cost so far counts.
 const MAX_PERIODS: usize = 360;
+/// Warnings after which a scheduled pod goes on starting.
+const NOT_FINAL: [&str; 4] =
+    ["DNSConfigForming", "FailedScheduling", "FailedToRetrieveImagePullSecret", "SandboxMetadataTruncated"];
 
 /// CPU seconds of Skiff and of the tools that it ran, and the rise of its anonymous memory.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +116,9 @@ impl Server {
     pub(super) fn wait_for_pod(&self, tenant: &Tenant) {
         eventually(&format!("the pod in {} starts or gets a warning", tenant.path), || {
             let mut events = self.events(tenant);
-            events.retain(|it| it["involvedObject"]["kind"] == "Pod" && it["reason"] != "FailedScheduling");
+            events.retain(|it| {
+                it["involvedObject"]["kind"] == "Pod" && !NOT_FINAL.contains(&text(&it["reason"]))
+            });
             let reasons: Vec<_> = events.iter().map(|event| text(&event["reason"])).collect();
             let has_result = reasons.contains(&"Started") || events.iter().any(|it| it["type"] == "Warning");
             require(has_result || !reasons.contains(&"Scheduled"), reasons.join(" "))
