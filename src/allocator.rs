@@ -1,8 +1,8 @@
 //! Makes jemalloc return freed memory to the kernel. Go's counterpart is the scavenger.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use skiff_kube::memory;
 use tikv_jemalloc_ctl::{Access, AsName, Result, arenas, background_thread, max_background_threads};
 
@@ -12,6 +12,12 @@ const PRESSURE_DIVISOR: u64 = 4;
 const BYTES_PER_SECOND: f64 = 500e6;
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
+/// After work on a very large object, freed memory is returned this often for so long.
+const EAGER_INTERVAL: Duration = Duration::from_millis(20);
+const EAGER_PERIOD: Duration = Duration::from_secs(3);
+
+/// The time of the last such work, and the signal for the purging thread.
+static LARGE_WORK: (Mutex<Option<Instant>>, Condvar) = (Mutex::new(None), Condvar::new());
 
 /// Starts a thread of jemalloc that returns freed memory within seconds. Without it an arena does so only while it is
 /// in use, and one whose threads are idle keeps what they freed last, such as scrypt's 32 MiB.
@@ -27,19 +33,31 @@ pub(crate) fn purge_under_pressure() -> std::io::Result<()> {
         loop {
             let headroom =
                 (memory::limit() / PRESSURE_DIVISOR).saturating_sub(anonymous_bytes().unwrap_or(0));
-            if headroom == 0 {
+            let is_eager = |last: &Option<Instant>| last.is_some_and(|at| at.elapsed() < EAGER_PERIOD);
+            if headroom == 0 || is_eager(&LARGE_WORK.0.lock()) {
                 purge_all();
             }
-            std::thread::sleep(
-                Duration::from_secs_f64(headroom as f64 / BYTES_PER_SECOND).clamp(MIN_INTERVAL, MAX_INTERVAL),
-            );
+            let mut last = LARGE_WORK.0.lock();
+            let interval = match is_eager(&last) {
+                true => EAGER_INTERVAL,
+                false => Duration::from_secs_f64(headroom as f64 / BYTES_PER_SECOND)
+                    .clamp(MIN_INTERVAL, MAX_INTERVAL),
+            };
+            LARGE_WORK.1.wait_for(&mut last, interval);
         }
     };
     std::thread::Builder::new().name("skiff-purge".to_owned()).spawn(run).map(drop)
 }
 
+/// Returns freed memory now and for a while. The watchers of a very large object decode it next, each in its own arena.
+pub(crate) fn purge_eagerly() {
+    purge_all();
+    *LARGE_WORK.0.lock() = Some(Instant::now());
+    LARGE_WORK.1.notify_one();
+}
+
 /// Returns the freed memory of all arenas now, unless another thread is doing so.
-pub(crate) fn purge_all() {
+fn purge_all() {
     // Two at once could each restore the other's decay time of zero.
     static PURGING: Mutex<()> = Mutex::new(());
     if let Some(_purging) = PURGING.try_lock() {

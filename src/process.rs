@@ -45,7 +45,7 @@ pub(crate) fn run(
     if let Err(error) = allocator::purge_under_pressure() {
         tracing::warn!(%error, "failed to start the thread that returns freed memory under pressure");
     }
-    skiff_apiserver::set_allocator_purge(allocator::purge_all);
+    skiff_apiserver::set_allocator_purge(allocator::purge_eagerly);
     let runtime = match build_runtime(workers) {
         Ok(runtime) => runtime,
         Err(error) => {
