@@ -183,7 +183,10 @@ impl Generator {
             let (tenant, cost) = server.measure(&grown)?;
             let warnings = server.warnings(&tenant);
             eprintln!("    {:.2} s, {:.0} MiB {warnings:?}", cost.seconds, cost.mib);
-            (tenant, Some(Sample { bytes, cost, has_warnings: !warnings.is_empty() }))
+            (
+                tenant,
+                Some(Sample { bytes, cost, has_warnings: !warnings.is_empty(), is_alone: batch.slot() == 0 }),
+            )
         };
         batch.add(tenant, &grown, case);
         // What a costly scene goes on to cost must not count for its tenth.
@@ -215,11 +218,18 @@ impl Generator {
             |it: &Sample| it.bytes >= MEASURABLE && (it.is_costly() || (has_list && it.has_warnings));
         let mut is_proportional = true;
         for _ in 0..2 {
-            let Some(large) = sample.filter(needs_tenth) else { break };
-            plan = scaled(&plan, 1, 10);
-            sample = self.run(batch, &plan, None).expect("a smaller object is accepted");
+            let Some(mut large) = sample.filter(needs_tenth) else { break };
+            let tenth = scaled(&plan, 1, 10);
+            sample = self.run(batch, &tenth, None).expect("a smaller object is accepted");
             let small = sample.expect("a tenth is measured");
-            is_proportional &= in_proportion((small.bytes, small.cost), (large.bytes, large.cost));
+            let passes = |large: Sample| in_proportion((small.bytes, small.cost), (large.bytes, large.cost));
+            // The cost in a batch is an upper bound.
+            if !passes(large) && !large.is_alone {
+                batch.finish(&self.server);
+                large = self.run(batch, &plan, None).expect("it was accepted").expect("it is measured");
+            }
+            is_proportional &= passes(large);
+            plan = tenth;
         }
         is_proportional
     }
@@ -231,6 +241,7 @@ struct Sample {
     bytes: usize,
     cost: Cost,
     has_warnings: bool,
+    is_alone: bool,
 }
 
 impl Sample {
