@@ -31,7 +31,7 @@ pub(super) async fn observe<T>(
     let took = begun.elapsed();
     let code = result.as_ref().err().map_or("", |error| error.code().unwrap_or("unknown"));
     METRICS.sql.with_label_values(&[code]).inc();
-    METRICS.sql_seconds.with_label_values(&[&name(sql), code]).observe(took.as_secs_f64());
+    METRICS.sql_seconds.with_label_values(&[name(sql).as_str(), code]).observe(took.as_secs_f64());
     if !options.slow_info.is_zero() && took >= options.slow_info {
         // Arguments are not shown: statements have marks for them.
         let statement: String = sql.chars().take(SHOWN).collect();
