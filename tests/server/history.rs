@@ -28,7 +28,9 @@ fn start(host: &mut Host, flags: &str) {
 
 /// Sets a label, and returns the revision of that write.
 fn edit(host: &Host, value: &str) -> i64 {
-    let line = format!("label cm/app k={value} --overwrite -o jsonpath={{.metadata.resourceVersion}}");
+    // `kubectl label` would print the previous resourceVersion.
+    let patch = serde_json::json!({"metadata": {"labels": {"k": value}}});
+    let line = format!("patch cm/app -p {patch} -o jsonpath={{.metadata.resourceVersion}}");
     api::good(host, &line, "").parse().expect("a revision")
 }
 
