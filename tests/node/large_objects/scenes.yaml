@@ -99,7 +99,8 @@
           - downwardAPI: *downward
           - serviceAccountToken: {path: t, audience: a}
       containers:
-      - command: [sh, -c, "trap 'exit 0' TERM; httpd -f -p 8080 -h /www & wait"]
+      # Its copies find the port taken. If they restarted, or ran probes often, the server would never be quiet.
+      - command: [sh, -c, "trap 'exit 0' TERM; httpd -p 8080 -h /www; sleep 1000000 & wait"]
         args: [$(A)]
         workingDir: /www
         terminationMessagePath: /message
@@ -123,7 +124,7 @@
         - {name: downward, mountPath: /v/downward}
         - {name: projected, mountPath: /v/projected}
         readinessProbe: {httpGet: {port: http, path: /, httpHeaders: [{name: a, value: b}]}, timeoutSeconds: 30}
-        livenessProbe: {exec: {command: ["true"]}, timeoutSeconds: 30}
+        livenessProbe: {exec: {command: ["true"]}, timeoutSeconds: 30, periodSeconds: 3600}
         lifecycle: {postStart: {exec: {command: ["true"]}}}
 - - apiVersion: v1
     kind: Pod
