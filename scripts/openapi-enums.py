@@ -13,18 +13,18 @@ sources = {
     for package in sorted(Path(sys.argv[1]).glob("*/v[12]"))
 }
 # A constant may be a conversion of one of the core group.
-core_constants = dict(re.findall(r'^\t(\w+)\s+\w+ = ("[^"]*")', sources["core", "v1"], re.M))
+core_constants = dict(re.findall(r'^\t(\w+)\s+\w+ = ("[^"]*")', sources["core", "v1"], re.MULTILINE))
 for package, text in sources.items():
     sources[package] = re.sub(r"(?<=\()v1\.(\w+)", lambda found: core_constants.get(found[1], found[0]), text)
 enums = {
-    (package, name): sorted(set(re.findall(rf'^\s*(?:const )?\w+\s+(?:{name}\s*= |= {name}\()"([^"]*)"', text, re.M)))
+    (package, name): sorted(set(re.findall(rf'^\s*(?:const )?\w+\s+(?:{name}\s*= |= {name}\()"([^"]*)"', text, re.MULTILINE)))
     for package, text in sources.items()
-    for name in re.findall(r"^// \+(?:k8s:)?enum\n(?://.*\n)*type (\w+) string", text, re.M)
+    for name in re.findall(r"^// \+(?:k8s:)?enum\n(?://.*\n)*type (\w+) string", text, re.MULTILINE)
 }
 for package, text in sources.items():
-    structs = dict(re.findall(r"^type (\w+) struct \{\n(.*?)^\}", text, re.M | re.S))
+    structs = dict(re.findall(r"^type (\w+) struct \{\n(.*?)^\}", text, re.MULTILINE | re.DOTALL))
     for name, body in structs.items():
-        body += "".join(structs.get(inner, "") for inner in re.findall(r'^\t(\w+)\s+`json:"(?:,inline)?"', body, re.M))
-        for core, kind, field in re.findall(r'^\t\w+\s+(?:\*|\[\])?((?:core)?v1\.)?(\w+)\s+`json:"(\w+)', body, re.M):
+        body += "".join(structs.get(inner, "") for inner in re.findall(r'^\t(\w+)\s+`json:"(?:,inline)?"', body, re.MULTILINE))
+        for core, kind, field in re.findall(r'^\t\w+\s+(?:\*|\[\])?((?:core)?v1\.)?(\w+)\s+`json:"(\w+)', body, re.MULTILINE):
             if values := enums.get((("core", "v1") if core else package, kind)):
                 print(".".join([*package, name]), field, ",".join(values))
