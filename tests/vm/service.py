@@ -23,7 +23,9 @@ def uninstall(cluster: Cluster) -> None:
 
 def openrc(cluster: Cluster) -> None:
     server, first = cluster.server, cluster.web.container_id()
-    assert "shared:" not in server.sh("awk '$5 == \"/\"' /proc/self/mountinfo")
+    # OpenRC shares no mount, and Skiff only the one that holds the kubelet's directory.
+    shared = server.sh("awk '/ shared:/ { print $5 }' /proc/self/mountinfo").split()
+    assert "/" in shared and "/run" not in shared, shared
     for restart in "rc-service skiff restart", "kill -KILL $(cat /run/openrc/options/skiff/child_pid)":
         before = server.sh("cat /run/openrc/options/skiff/child_pid")
         server.sh(restart)
