@@ -4,7 +4,6 @@ use std::fs;
 
 use skiff_test_support::docs::blocks;
 
-use crate::checkout;
 use crate::links::all_pages;
 
 /// The phrases of a report on targets or on earlier runs, as `words` writes them.
