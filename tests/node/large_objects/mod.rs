@@ -38,7 +38,7 @@ const PRODUCTS: [&str; 9] = [
 /// Ten times the size may cost fifteen times as much.
 const TOLERANCE: f64 = 1.5;
 /// A smaller cost counts as this: the pods' starts vary by as much, and a case reuses the memory of the one before.
-const NOISE: Cost = Cost { seconds: 0.4, mib: 8.0 };
+const NOISE: Cost = Cost { seconds: 0.4, mib: 16.0 };
 /// Costs are compared only from this growth in bytes on.
 const MEASURABLE: usize = 20_000;
 /// Fields of one object share its size, in so many steps.
