@@ -27,9 +27,12 @@ RUSTFLAGS="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 -Cllvm-args=-sanitizer-coverage-trace-compares" \
     cargo build --manifest-path "$ROOT/tests/fuzz/libfuzzer/Cargo.toml" --target "$host" --target-dir "$work/target"
 
-# The CPU time of this shell's children that have ended.
-cpu_seconds() { sed 's/.*) //' /proc/$$/stat | awk -v hz="$(getconf CLK_TCK)" '{ print int(($14 + $15) / hz) }'; }
+# cpu_seconds <pid>: fails once the process has ended.
+cpu_seconds() {
+    awk -v hz="$(getconf CLK_TCK)" '{ print int(($14 + $15) / hz) }' "/proc/$1/stat" 2>/dev/null
+}
 
+trap 'jobs -pr | xargs -r kill' EXIT
 # Some targets write each input to a file.
 [ ! -w /dev/shm ] || export TMPDIR=/dev/shm
 for target in "${targets[@]}"; do
@@ -37,11 +40,17 @@ for target in "${targets[@]}"; do
     mkdir -p "$work/corpus/$target" "$work/failures"
     max_len=8192
     [ "$target" != bbolt ] || max_len=40960
-    # libFuzzer counts elapsed time, of which a busy machine gives it only a part.
-    end=$(($(cpu_seconds) + seconds))
-    while left=$((end - $(cpu_seconds))) && [ $left -gt 0 ]; do
-        SKIFF_FUZZ_TARGET="$target" SKIFF_FUZZ_CORPUS="$work/corpus/$target" \
-            "$work/target/$host/debug/skiff-libfuzzer" "$work/corpus/$target" -max_total_time=$left -max_len=$max_len \
-            -rss_limit_mb=1024 -timeout=60 -print_final_stats=1 -artifact_prefix="$work/failures/$target-"
+    SKIFF_FUZZ_TARGET="$target" SKIFF_FUZZ_CORPUS="$work/corpus/$target" \
+        "$work/target/$host/debug/skiff-libfuzzer" "$work/corpus/$target" -max_len=$max_len \
+        -rss_limit_mb=1024 -timeout=60 -print_final_stats=1 -artifact_prefix="$work/failures/$target-" &
+    fuzzer=$!
+    # libFuzzer's own limit counts elapsed time, of which a busy machine gives it only a part. SIGUSR1 ends it cleanly.
+    while used="$(cpu_seconds $fuzzer)"; do
+        if [ "$used" -ge "$seconds" ]; then
+            kill -USR1 $fuzzer
+            break
+        fi
+        sleep 1
     done
+    wait $fuzzer
 done
