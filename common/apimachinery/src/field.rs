@@ -38,7 +38,9 @@ impl Path {
 
     /// Appends parts, but little more than errors quote: a path is copied for every field below it.
     fn then(&self, parts: &[&str]) -> Path {
-        let mut path = self.0.clone();
+        let added: usize = parts.iter().map(|part| part.len()).sum();
+        let mut path = String::with_capacity(self.0.len() + added.min(limits::QUOTE_BYTES));
+        path.push_str(&self.0);
         for part in parts {
             let room = (limits::QUOTE_BYTES + 4).saturating_sub(path.len());
             path.push_str(&part[..part.floor_char_boundary(room)]);

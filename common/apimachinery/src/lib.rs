@@ -13,4 +13,5 @@ pub mod selector;
 pub mod template;
 pub mod text;
 pub mod validation;
+pub mod value;
 pub mod yaml;

@@ -153,6 +153,12 @@ impl Object {
         found.ok().map(|at| self.by_name[at] as usize)
     }
 
+    /// The same for a field that is likely at `start` or soon after it, as in an object that was decoded before.
+    pub(crate) fn position_from(&self, start: usize, name: &str) -> Option<usize> {
+        let ahead = self.fields[start..].iter().position(|field| field.name == name);
+        ahead.map(|ahead| start + ahead).or_else(|| self.position(name))
+    }
+
     /// The name in errors: `v1.Pod`.
     pub(crate) fn go_name(&self) -> &str {
         self.name.rmatch_indices('.').nth(1).map_or(&self.name, |(at, _)| &self.name[at + 1..])

@@ -5,6 +5,7 @@ use super::set::{Builder, FieldSet};
 use super::shape::{Fields, Shape, item_key, shape};
 use crate::types::{List, Type};
 use serde_json::{Map, Value};
+use skiff_apimachinery::value::{equal, get};
 use std::collections::BTreeMap;
 
 /// Down to this depth, equal values are skipped without a walk. Each level may compare the whole object once more.
@@ -22,9 +23,12 @@ impl Comparison {
     /// Compares an object as it was with what it became. Items that are there twice are compared
     /// as one; one without a key is passed over.
     pub(super) fn new(old: &Value, new: &Value, ty: &Type) -> Self {
-        let mut walk = Walk::default();
-        walk.values(Some(old), Some(new), ty);
-        Self { added: walk.added.finish(), modified: walk.modified.finish(), removed: walk.removed.finish() }
+        Walk::default().compare(old, new, ty)
+    }
+
+    /// The same for a `new` without managedFields, as if `old` had none either.
+    pub(super) fn without_managers(old: &Value, new: &Value, ty: &Type) -> Self {
+        Walk { ignored: old["metadata"].get("managedFields"), ..Walk::default() }.compare(old, new, ty)
     }
 
     /// Without fields that the endpoint never changes.
@@ -42,7 +46,9 @@ impl Comparison {
 }
 
 #[derive(Default)]
-struct Walk {
+struct Walk<'a> {
+    /// A field of the old object to pass over, known by its address.
+    ignored: Option<&'a Value>,
     added: Builder,
     modified: Builder,
     removed: Builder,
@@ -59,9 +65,22 @@ fn items(side: Side<'_>) -> &[Value] {
     side.and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-impl Walk {
+fn are_equal(old: Side<'_>, new: Side<'_>) -> bool {
+    old.zip(new).is_some_and(|(old, new)| equal(old, new))
+}
+
+impl Walk<'_> {
+    fn compare(mut self, old: &Value, new: &Value, ty: &Type) -> Comparison {
+        self.values(Some(old), Some(new), ty);
+        Comparison {
+            added: self.added.finish(),
+            modified: self.modified.finish(),
+            removed: self.removed.finish(),
+        }
+    }
+
     fn values(&mut self, old: Side<'_>, new: Side<'_>, ty: &Type) {
-        if (1..=SKIP_EQUAL_DEPTH).contains(&self.depth) && old == new {
+        if (1..=SKIP_EQUAL_DEPTH).contains(&self.depth) && are_equal(old, new) {
             return;
         }
         let shapes = (shape(ty, old.or(new)), shape(ty, new.or(old)));
@@ -95,16 +114,16 @@ impl Walk {
         match (old, new) {
             (None, _) => self.added.insert(),
             (_, None) => self.removed.insert(),
-            (old, new) if old != new => self.modified.insert(),
+            _ if !are_equal(old, new) => self.modified.insert(),
             _ => {}
         }
     }
 
     fn child(&mut self, element: Element, old: Side<'_>, new: Side<'_>, ty: &Type) {
-        self.at(&element, |walk| walk.values(old, new, ty));
+        self.at(&|| element.clone(), |walk| walk.values(old, new, ty));
     }
 
-    fn at(&mut self, element: &Element, visit: impl FnOnce(&mut Self)) {
+    fn at(&mut self, element: &dyn Fn() -> Element, visit: impl FnOnce(&mut Self)) {
         self.sets().into_iter().for_each(Builder::enter);
         self.depth += 1;
         visit(self);
@@ -122,13 +141,21 @@ impl Walk {
         new: Option<&Map<String, Value>>,
         known: Fields<'_>,
     ) {
-        let empty = Map::new();
-        let (old, new) = (old.unwrap_or(&empty), new.unwrap_or(&empty));
-        let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
-        for name in names {
-            let ty = known.child(name).unwrap_or(&Type::Any);
-            self.child(Element::Field(name.clone()), old.get(name), new.get(name), ty);
+        for (name, before) in old.into_iter().flatten() {
+            if !self.ignored.is_some_and(|ignored| std::ptr::eq(ignored, before)) {
+                self.field(name, Some(before), new.and_then(|new| get(new, name)), known);
+            }
         }
+        for (name, after) in new.into_iter().flatten() {
+            if old.and_then(|old| get(old, name)).is_none() {
+                self.field(name, None, Some(after), known);
+            }
+        }
+    }
+
+    fn field(&mut self, name: &str, old: Side<'_>, new: Side<'_>, known: Fields<'_>) {
+        let ty = known.child(name).unwrap_or(&Type::Any);
+        self.at(&|| Element::Field(name.to_owned()), |walk| walk.values(old, new, ty));
     }
 
     fn items(&mut self, old: &[Value], new: &[Value], list: &List) {
@@ -164,7 +191,7 @@ impl Walk {
         {
             self.child(key.clone(), None, Some(new), &list.items);
         }
-        self.at(&key, |walk| match (old.len() < 2, new.len() < 2) {
+        self.at(&|| key.clone(), |walk| match (old.len() < 2, new.len() < 2) {
             (true, _) => walk.added.insert(),
             (_, true) => walk.removed.insert(),
             _ if old != new => walk.modified.insert(),

@@ -103,7 +103,7 @@ impl Element {
     /// Writes a key of `fieldsV1`.
     pub(super) fn write(&self) -> String {
         match self {
-            Element::Field(name) => format!("f:{name}"),
+            Element::Field(name) => ["f:", name.as_str()].concat(),
             Element::Value(Single(value)) => format!("v:{value}"),
             Element::Index(index) => format!("i:{index}"),
             Element::Key(fields) => {

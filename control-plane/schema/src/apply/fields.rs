@@ -49,7 +49,7 @@ impl Walk {
 
     fn leave(&mut self) {
         if let Some(element) = self.path.pop() {
-            self.set.leave(&element);
+            self.set.leave(|| element);
         }
     }
 

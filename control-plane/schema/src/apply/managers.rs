@@ -53,6 +53,11 @@ pub(super) struct Managers(pub(super) Vec<Entry>);
 impl Managers {
     /// Reads an object's entries.
     pub(super) fn of(object: &Value) -> Result<Self, ApplyError> {
+        Self::read(object, None)
+    }
+
+    /// The same, with field sets as [`FieldSet::read`] gives them.
+    pub(super) fn read(object: &Value, unread: Option<&str>) -> Result<Self, ApplyError> {
         let entries = object["metadata"]["managedFields"].as_array().map_or(&[][..], Vec::as_slice);
         let mut managers = Self::default();
         for (index, entry) in entries.iter().enumerate() {
@@ -76,7 +81,7 @@ impl Managers {
             }
             let fields = match &entry["fieldsV1"] {
                 Value::Null => FieldSet::default(),
-                fields => FieldSet::from_fields_v1(fields)?,
+                fields => FieldSet::read(fields, unread)?,
             };
             let (name, api_version, subresource) = (text("manager"), text("apiVersion"), text("subresource"));
             let manager = Manager { name, applies, api_version, subresource };
@@ -152,7 +157,7 @@ impl Managers {
 impl Entry {
     fn write(&self) -> Value {
         let Manager { name, applies, api_version, subresource } = &self.manager;
-        let mut entry = Map::new();
+        let mut entry = Map::with_capacity(7);
         if !name.is_empty() {
             entry.insert("manager".into(), json!(name));
         }

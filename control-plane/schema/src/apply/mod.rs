@@ -17,7 +17,7 @@ mod set;
 mod shape;
 
 use crate::decode::typed::zero;
-use crate::decode::{Document, FieldValidation};
+use crate::decode::{FieldValidation, normalize};
 use crate::{Schema, Type};
 use compare::Comparison;
 use managers::{Entry, Manager, Managers};
@@ -25,6 +25,7 @@ pub use scale::{managers_from_scale, managers_to_scale};
 use serde_json::{Value, json};
 pub use set::FieldSet;
 use skiff_apimachinery::limits::{self, quoted};
+use std::sync::LazyLock;
 
 /// Who writes, and when.
 #[derive(Clone, Debug)]
@@ -112,8 +113,10 @@ fn track_whole(live: Option<&Value>, new: &mut Value, schema: &Schema, writer: &
     if managers.0.is_empty() && live.is_some() {
         return;
     }
-    // The copy is gone before the entries, which are as large, are written.
-    update(&live.map_or_else(|| nothing(schema), without_managers), new, schema, writer, &mut managers);
+    match live {
+        Some(live) => update(live, new, schema, writer, &mut managers),
+        None => update(&nothing(schema), new, schema, writer, &mut managers),
+    }
     managers.write(new);
 }
 
@@ -136,10 +139,9 @@ fn nothing(schema: &Schema) -> Value {
     }
 }
 
-fn clear(object: &mut Value) {
-    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-        metadata.shift_remove("managedFields");
-    }
+/// Removes the managedFields, and returns them.
+fn clear(object: &mut Value) -> Option<Value> {
+    object.get_mut("metadata")?.as_object_mut()?.shift_remove("managedFields")
 }
 
 fn without_managers(object: &Value) -> Value {
@@ -155,7 +157,7 @@ fn without_managers(object: &Value) -> Value {
 }
 
 /// Fields that nobody manages: the server sets them, or they name the object.
-fn unmanaged() -> FieldSet {
+static UNMANAGED: LazyLock<FieldSet> = LazyLock::new(|| {
     const METADATA: [&str; 9] = [
         "name",
         "namespace",
@@ -171,17 +173,17 @@ fn unmanaged() -> FieldSet {
     let mut all: Vec<&[&str]> = vec![&["apiVersion"], &["kind"], &["metadata"]];
     all.extend(paths.iter().map(|path| path.as_slice()));
     FieldSet::of_names(&all)
-}
+});
 
 /// Gives the changed fields to the writer, and takes them from everybody else.
 fn update(old: &Value, new: &Value, schema: &Schema, writer: &Writer<'_>, managers: &mut Managers) {
-    let compared = Comparison::new(old, new, &schema.root).without(writer.reset);
+    let compared = Comparison::without_managers(old, new, &schema.root).without(writer.reset);
     let changed = compared.changed();
     for entry in std::mem::take(&mut managers.0) {
         let fields = entry.fields.difference(&changed).difference(&compared.removed);
         managers.add(Entry { fields, ..entry });
     }
-    let fields = changed.difference_with_below(writer.reset).difference(&unmanaged());
+    let fields = changed.difference_with_below(writer.reset).difference(&UNMANAGED);
     if !fields.is_empty() {
         let manager = writer.manager(schema, false);
         let before = managers.take(&manager).map(|entry| entry.fields).unwrap_or_default();
@@ -232,7 +234,7 @@ pub fn apply(
     let same = old == new;
     let mut new = normal(new, schema)?;
     let time = if same { last.and_then(|last| last.time) } else { Some(writer.time.into()) };
-    managers.add(Entry { manager: me, fields: configured.difference(&unmanaged()), time });
+    managers.add(Entry { manager: me, fields: configured.difference(&UNMANAGED), time });
     last_applied::refresh(&mut new, configuration, writer);
     managers.write(&mut new);
     check_limits(live, &new)?;
@@ -315,9 +317,10 @@ fn yield_fields(
 }
 
 /// The object as the server writes it.
-fn normal(object: Value, schema: &Schema) -> Result<Value, ApplyError> {
-    let decoded = Document::of(object).decode(schema, FieldValidation::Ignore);
-    decoded.map(|(object, _)| object).map_err(|error| ApplyError::Malformed(error.to_string()))
+fn normal(mut object: Value, schema: &Schema) -> Result<Value, ApplyError> {
+    normalize(&mut object, schema, FieldValidation::Ignore)
+        .map_err(|error| ApplyError::Malformed(error.to_string()))?;
+    Ok(object)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Field management for an update that leaves `spec` alone, as those of status, labels and finalizers do. Nobody
-//! gains or loses a field below `spec`, so those field sets are copied without being decoded.
+//! gains or loses a field below `spec`, so those field sets are kept without being decoded.
 //!
 //! Upstream has no counterpart.
 
 use serde_json::{Value, json};
+use skiff_apimachinery::value::{equal, identical};
 
 use super::managers::{Managers, UPDATERS_MAX};
 use super::{Writer, clear, update};
@@ -11,8 +12,12 @@ use crate::Schema;
 
 const SPEC: &str = "f:spec";
 
+fn managed_fields(object: &Value) -> &Value {
+    &object["metadata"]["managedFields"]
+}
+
 fn entries(object: &Value) -> &[Value] {
-    object["metadata"]["managedFields"].as_array().map_or(&[], Vec::as_slice)
+    managed_fields(object).as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Whether the spec is unchanged, the live entries are those that count, and none of them can be merged into another.
@@ -20,64 +25,39 @@ pub(super) fn applies(live: &Value, new: &Value, writer: &Writer<'_>) -> bool {
     let (sent, stored) = (entries(new), entries(live));
     (1..UPDATERS_MAX).contains(&stored.len())
         && new["spec"].is_object()
-        && new["spec"] == live["spec"]
+        && equal(&new["spec"], &live["spec"])
         && *sent != [json!({})]
-        && (sent.is_empty() || !writer.subresource.is_empty() || sent == stored)
+        && (sent.is_empty()
+            || !writer.subresource.is_empty()
+            || equal(managed_fields(new), managed_fields(live)))
 }
 
 /// Sets the managedFields of `new`, if this module [`applies`].
 pub(super) fn track(live: &Value, new: &mut Value, schema: &Schema, writer: &Writer<'_>) {
-    clear(new);
-    let mut old = outline(live);
-    let mut managers = Managers::of(&old).unwrap_or_default();
+    let (mut sent, stored) = (clear(new).unwrap_or_default(), entries(live));
+    let mut managers = Managers::read(live, Some(SPEC)).unwrap_or_default();
     if managers.0.is_empty() {
         return;
     }
-    clear(&mut old);
-    let spec = new["spec"].take();
-    update(&old, new, schema, writer, &mut managers);
-    new["spec"] = spec;
+    update(live, new, schema, writer, &mut managers);
     managers.write(new);
     for entry in
         new.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut).into_iter().flatten()
     {
         // Of entries with the same identity the last one counts.
-        let stored = entries(live).iter().rfind(|stored| identity(stored) == identity(entry));
-        if let Some(fields) = stored.and_then(|stored| stored["fieldsV1"].get(SPEC)) {
-            entry["fieldsV1"][SPEC] = fields.clone();
-        }
+        let Some(at) = stored.iter().rposition(|stored| identity(stored) == identity(entry)) else {
+            continue;
+        };
+        let Some(fields) = stored[at]["fieldsV1"].get(SPEC) else { continue };
+        // A patch or a PUT mostly brings a copy of them.
+        let copy = sent.get_mut(at).and_then(|sent| sent.get_mut("fieldsV1")?.get_mut(SPEC)).map(Value::take);
+        entry["fieldsV1"][SPEC] =
+            copy.filter(|copy| identical(copy, fields)).unwrap_or_else(|| fields.clone());
     }
 }
 
 fn identity(entry: &Value) -> [&str; 4] {
     ["manager", "operation", "apiVersion", "subresource"].map(|name| entry[name].as_str().unwrap_or_default())
-}
-
-/// A copy with a null spec, whose managers have `spec` itself in place of its fields.
-fn outline(live: &Value) -> Value {
-    copy(live, |name, value| match name {
-        "spec" => Some(Value::Null),
-        "metadata" => Some(copy(value, |name, _| {
-            (name == "managedFields").then(|| Value::Array(entries(live).iter().map(outline_entry).collect()))
-        })),
-        _ => None,
-    })
-}
-
-fn outline_entry(entry: &Value) -> Value {
-    copy(entry, |name, fields| {
-        (name == "fieldsV1")
-            .then(|| copy(fields, |name, below| (name == SPEC && below.is_object()).then(|| json!({}))))
-    })
-}
-
-/// A copy of an object, except for the fields that `replace` has another value for.
-fn copy(object: &Value, replace: impl Fn(&str, &Value) -> Option<Value>) -> Value {
-    let Value::Object(fields) = object else { return object.clone() };
-    let copies = fields
-        .iter()
-        .map(|(name, value)| (name.clone(), replace(name, value).unwrap_or_else(|| value.clone())));
-    Value::Object(copies.collect())
 }
 
 #[cfg(test)]
@@ -97,6 +77,12 @@ mod tests {
         let labels = |labels: Value| json!({"metadata": {"labels": labels}});
         let mut steps = vec![
             ("creator", "status", json!({"status": {"phase": "Running"}}), true),
+            (
+                "creator",
+                "status",
+                json!({"metadata": {"managedFields": [{"fieldsV1": {"f:spec": {}}}]}}),
+                true,
+            ),
             ("creator", "", labels(json!({"b": "1"})), true),
             ("other", "", labels(json!({"a": "2"})), true),
             ("other", "", json!({"metadata": {"labels": null, "managedFields": null}}), true),

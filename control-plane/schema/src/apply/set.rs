@@ -6,6 +6,7 @@ use super::shape::{Shape, shape};
 use crate::types::Type;
 use serde_json::{Map, Value};
 use skiff_apimachinery::limits::{self, quoted};
+use skiff_apimachinery::value::get;
 use std::collections::BTreeMap;
 use std::mem;
 use std::ops::{Deref, DerefMut};
@@ -82,12 +83,13 @@ impl Builder {
         self.current.member = true;
     }
 
-    /// Steps up again from this element.
-    pub(super) fn leave(&mut self, element: &Element) {
+    /// Steps up again from an element, which is made only if the set has something there.
+    pub(super) fn leave(&mut self, element: impl FnOnce() -> Element) {
         let child = mem::replace(&mut self.current, self.parents.pop().unwrap_or_default());
         if child.useful() {
-            let below = self.current.below.share(element, child.below);
-            let known = self.current.below.0.entry(element.clone()).or_default();
+            let element = element();
+            let below = self.current.below.share(&element, child.below);
+            let known = self.current.below.0.entry(element).or_default();
             known.member |= child.member;
             known.below = below.union(&known.below);
         }
@@ -101,13 +103,22 @@ impl Builder {
 impl FieldSet {
     /// Reads `fieldsV1`. Steps of unknown kinds are passed over.
     pub fn from_fields_v1(value: &Value) -> Result<Self, ApplyError> {
+        Self::read(value, None)
+    }
+
+    /// The same, with the top-level key `unread` in place of the fields below it.
+    pub(super) fn read(value: &Value, unread: Option<&str>) -> Result<Self, ApplyError> {
         let wrong = |reason: &str| ApplyError::Malformed(format!("error decoding fields: {reason}"));
         let Value::Object(fields) = value else { return Err(wrong("must be an object")) };
         let mut set = Self::default();
         for (key, below) in fields.iter().filter(|(key, _)| *key != ".") {
             let Some(element) = Element::read(key).map_err(|reason| wrong(&reason))? else { continue };
-            let member = below.as_object().is_some_and(|below| below.is_empty() || below.contains_key("."));
-            let below = set.share(&element, Self::from_fields_v1(below)?);
+            if unread == Some(key.as_str()) && below.is_object() {
+                set.0.insert(element, Node { member: true, below: Self::default() });
+                continue;
+            }
+            let member = below.as_object().is_some_and(|below| below.is_empty() || get(below, ".").is_some());
+            let below = set.share(&element, Self::read(below, None)?);
             set.0.insert(element, Node { member, below });
         }
         Ok(set)
@@ -126,16 +137,18 @@ impl FieldSet {
 
     /// Writes `fieldsV1`.
     pub fn to_fields_v1(&self) -> Value {
-        let mut fields = Map::with_capacity(self.0.len());
+        self.write(false)
+    }
+
+    /// The same for the set below a field, which may be a member itself.
+    fn write(&self, is_member: bool) -> Value {
+        let has_dot = is_member && !self.is_empty();
+        let mut fields = Map::with_capacity(self.0.len() + usize::from(has_dot));
+        if has_dot {
+            fields.insert(".".into(), Value::Object(Map::new()));
+        }
         for (element, node) in &*self.0 {
-            let mut below = Map::new();
-            if node.member && !node.below.is_empty() {
-                below.insert(".".into(), Value::Object(Map::new()));
-            }
-            if let Value::Object(deeper) = node.below.to_fields_v1() {
-                below.extend(deeper);
-            }
-            fields.insert(element.write(), Value::Object(below));
+            fields.insert(element.write(), node.below.write(node.member));
         }
         Value::Object(fields)
     }
@@ -203,6 +216,9 @@ impl FieldSet {
     }
 
     fn without(&self, other: &Self, deep: bool) -> Self {
+        if self.0.iter().all(|(element, ours)| ours.useful() && !other.0.contains_key(element)) {
+            return self.clone();
+        }
         let left = self.0.iter().map(|(element, ours)| match other.0.get(element) {
             Some(theirs) if deep && theirs.member => (element.clone(), Node::default()),
             Some(theirs) => {

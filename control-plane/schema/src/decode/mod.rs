@@ -1,18 +1,17 @@
 //! Decodes JSON and YAML request bodies. Upstream: `k8s.io/apimachinery/pkg/runtime/serializer/json`.
 
+mod in_place;
 mod scalar;
 pub(crate) mod typed;
 
 use crate::types::Type;
 use crate::{Gvk, Schema};
+pub use in_place::{Normalized, normalize};
 use serde_json::Value;
 use skiff_apimachinery::document::Node;
-use skiff_apimachinery::limits::{self, Meter};
+use skiff_apimachinery::limits::Meter;
 use skiff_apimachinery::yaml::{self, YamlError};
 use typed::Decoder;
-
-/// Zero values that any object may gain by being decoded.
-const SPARE_VALUES: usize = 100;
 
 /// What is done about fields that are unknown or there twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -108,10 +107,9 @@ impl Document {
     /// Checks the value against a schema and prunes what the schema does not know. Returns
     /// the object and its warnings.
     pub fn decode(self, schema: &Schema, mode: FieldValidation) -> Result<(Value, Vec<String>), DecodeError> {
-        // What is beyond the limits already was stored by an earlier release. It may not grow much.
         let input = Meter::object();
         let _ = self.root.measure(&input, 0);
-        let mut decoder = Decoder::new(limits::VALUES.saturating_sub(input.values()).max(SPARE_VALUES));
+        let mut decoder = Decoder::new(&input);
         let value = match (&schema.root, self.root) {
             (Type::Object(_), Node::Object(fields)) => decoder.value(Node::Object(fields), &schema.root),
             (Type::Object(object), node) => {
@@ -121,26 +119,35 @@ impl Document {
             }
             (ty, node) => decoder.value(node, ty),
         };
-        if let Some(error) = decoder.error {
-            return Err(DecodeError::Type(error));
-        }
-        let mut problems = decoder.problems;
-        if schema.object().is_some_and(|object| !object.typed) {
-            // Upstream prunes custom resources after it parsed them.
-            problems.sort_by_key(|problem| problem.starts_with("unknown").then(|| problem.clone()));
-        }
-        problems.splice(0..0, self.duplicates);
-        match mode {
-            FieldValidation::Ignore => Ok((value, Vec::new())),
-            FieldValidation::Strict if !problems.is_empty() => Err(DecodeError::Strict(problems)),
-            FieldValidation::Warn | FieldValidation::Strict => Ok((value, problems)),
-        }
+        Ok((value, outcome(decoder, self.duplicates, schema, mode)?))
     }
 
-    /// A document of a value that is parsed already: a patched object, which is held against its
-    /// schema again.
+    /// A document of a value that is parsed already. To decode such a value, [`normalize`] is cheaper.
     pub fn of(value: Value) -> Self {
         Self { root: value.into(), duplicates: None }
+    }
+}
+
+/// The error or the warnings of a decoder that has finished.
+fn outcome(
+    decoder: Decoder<'_>,
+    duplicates: Option<String>,
+    schema: &Schema,
+    mode: FieldValidation,
+) -> Result<Vec<String>, DecodeError> {
+    if let Some(error) = decoder.error {
+        return Err(DecodeError::Type(error));
+    }
+    let mut problems = decoder.problems;
+    if schema.object().is_some_and(|object| !object.typed) {
+        // Upstream prunes custom resources after it parsed them.
+        problems.sort_by_key(|problem| problem.starts_with("unknown").then(|| problem.clone()));
+    }
+    problems.splice(0..0, duplicates);
+    match mode {
+        FieldValidation::Ignore => Ok(Vec::new()),
+        FieldValidation::Strict if !problems.is_empty() => Err(DecodeError::Strict(problems)),
+        FieldValidation::Warn | FieldValidation::Strict => Ok(problems),
     }
 }
 

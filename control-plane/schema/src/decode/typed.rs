@@ -7,11 +7,17 @@
 use crate::types::{Field, Object, Presence, Scalar, Type};
 use serde_json::{Map, Value};
 use skiff_apimachinery::document::Node;
-use skiff_apimachinery::limits::{self, LimitError, quoted};
+use skiff_apimachinery::limits::{self, LimitError, Meter, quoted};
 use std::collections::HashSet;
 
+/// Zero values that any object may gain by being decoded.
+const SPARE_VALUES: usize = 100;
+
+/// A decoded field of an object: its position in the schema, its name and its value.
+pub(super) type Member = (usize, String, Value);
+
 /// A step on the way to a value.
-enum Step<'s> {
+pub(super) enum Step<'s> {
     /// A field, and the object it belongs to.
     Field(&'s Object, &'s Field),
     Key(String),
@@ -30,15 +36,19 @@ pub(super) struct Decoder<'s> {
     pub(super) problems: Vec<String>,
     /// The first value that does not fit its type.
     pub(super) error: Option<String>,
+    /// Whether normalizing in place has changed more than the order of fields.
+    pub(super) has_changed: bool,
 }
 
 impl<'s> Decoder<'s> {
-    pub(super) fn new(room: usize) -> Self {
-        Self { room, ..Self::default() }
+    /// For input that has been counted on a meter. What is beyond the limits already was stored by an earlier
+    /// release, and may not grow much.
+    pub(super) fn new(input: &Meter) -> Self {
+        Self { room: limits::VALUES.saturating_sub(input.values()).max(SPARE_VALUES), ..Self::default() }
     }
 
     /// Counts a zero value that the text did not have.
-    fn filled(&mut self, zero: Value) -> Value {
+    pub(super) fn filled(&mut self, zero: Value) -> Value {
         match self.room.checked_sub(limits::steps(&zero)) {
             Some(room) => self.room = room,
             None => drop(self.error.get_or_insert_with(|| LimitError::Values(limits::VALUES).to_string())),
@@ -85,7 +95,7 @@ impl<'s> Decoder<'s> {
         owner.unwrap_or_default()
     }
 
-    fn at<T>(&mut self, step: Step<'s>, run: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn at<T>(&mut self, step: Step<'s>, run: impl FnOnce(&mut Self) -> T) -> T {
         self.path.push(step);
         let result = run(self);
         self.path.pop();
@@ -110,7 +120,7 @@ impl<'s> Decoder<'s> {
     }
 
     /// An item of a list or a map: null is the type's zero.
-    fn item(&mut self, node: Node, ty: &'s Type) -> Value {
+    pub(super) fn item(&mut self, node: Node, ty: &'s Type) -> Value {
         match node {
             Node::Null if self.error.is_none() && self.typed() => match zero(ty) {
                 zero @ Value::Object(_) => self.filled(zero),
@@ -132,35 +142,46 @@ impl<'s> Decoder<'s> {
         if !object.typed {
             return self.untyped(fields, object);
         }
-        let mut values: Vec<Option<Value>> = vec![None; object.fields.len()];
+        let mut members: Vec<Member> = Vec::with_capacity(fields.len().min(object.fields.len()));
         for (name, node) in fields {
             let Some(at) = object.position(&name) else {
                 self.problem("unknown", &name);
                 continue;
             };
-            if values[at].is_some() {
+            if let Some(earlier) = members.iter().position(|member| member.0 == at) {
                 self.problem("duplicate", &name);
+                members.swap_remove(earlier);
             }
             let field = &object.fields[at];
-            values[at] = Some(match node {
+            let value = match node {
                 Node::Null => Value::Null,
                 node => self.at(Step::Field(object, field), |at| at.value(node, &field.ty)),
-            });
+            };
+            members.push((at, name, value));
         }
-        let is_always_written =
-            |field: &Field| matches!(field.presence, Presence::Nullable | Presence::Always);
-        let written = object
-            .fields
-            .iter()
-            .zip(&values)
-            .filter(|(field, value)| value.is_some() || is_always_written(field));
-        let mut map = Map::with_capacity(written.count());
-        map.extend(object.fields.iter().zip(values).filter_map(|(field, value)| {
-            let is_unset = value.as_ref().is_none_or(Value::is_null);
-            let value = present(field, value)?;
-            Some((field.name.clone(), if is_unset { self.filled(value) } else { value }))
-        }));
-        Value::Object(map)
+        Value::Object(self.assemble(members, object))
+    }
+
+    /// What Go writes of a struct in which these fields were set.
+    pub(super) fn assemble(&mut self, mut members: Vec<Member>, object: &Object) -> Map<String, Value> {
+        members.sort_unstable_by_key(|member| member.0);
+        let always = object.fields.iter().filter(|field| is_always_written(field)).count();
+        let others = members.iter().filter(|member| !is_always_written(&object.fields[member.0])).count();
+        let mut map = Map::with_capacity(always + others);
+        let mut members = members.into_iter().peekable();
+        for (at, field) in object.fields.iter().enumerate() {
+            let (is_unchanged, name, value) = match members.next_if(|member| member.0 == at) {
+                Some((_, name, value)) => (is_written_as_is(field, &value), name, value),
+                None if is_always_written(field) => (false, field.name.clone(), Value::Null),
+                None => continue,
+            };
+            self.has_changed |= !is_unchanged;
+            let is_unset = value.is_null();
+            if let Some(value) = present(field, Some(value)) {
+                map.insert(name, if is_unset { self.filled(value) } else { value });
+            }
+        }
+        map
     }
 
     /// The object of a custom resource: as it was written, without what is unknown.
@@ -203,7 +224,7 @@ impl<'s> Decoder<'s> {
     }
 
     /// Notes an unknown or duplicate field.
-    fn problem(&mut self, what: &str, name: &str) {
+    pub(super) fn problem(&mut self, what: &str, name: &str) {
         self.met += 1;
         if self.problems.len() >= limits::CAUSES || self.met > 10 * limits::CAUSES {
             return;
@@ -295,6 +316,20 @@ pub(crate) fn present(field: &Field, value: Option<Value>) -> Option<Value> {
         Presence::Filled => value.filter(|value| !is_zero(value)),
         Presence::Nullable => Some(value.unwrap_or_default()),
         Presence::Always => Some(value.unwrap_or_else(|| zero(&field.ty))),
+    }
+}
+
+pub(crate) fn is_always_written(field: &Field) -> bool {
+    matches!(field.presence, Presence::Nullable | Presence::Always)
+}
+
+/// Whether [`present`] returns this very value.
+pub(crate) fn is_written_as_is(field: &Field, value: &Value) -> bool {
+    match field.presence {
+        Presence::Set => !value.is_null(),
+        Presence::Filled => !is_zero(value),
+        Presence::Nullable => true,
+        Presence::Always => !value.is_null() || zero(&field.ty).is_null(),
     }
 }
 

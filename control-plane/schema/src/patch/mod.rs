@@ -1,5 +1,5 @@
 //! JSON patch, merge patch and strategic merge patch. A patched object is decoded against its schema again
-//! by [`Document::of`](crate::decode::Document::of). Upstream: `PatchResource` in
+//! by [`normalize`](crate::decode::normalize). Upstream: `PatchResource` in
 //! `k8s.io/apiserver/pkg/endpoints/handlers`.
 
 mod operations;
@@ -48,14 +48,23 @@ impl Steps {
 
 /// Applies a merge patch (RFC 7386).
 pub fn merge(object: &Value, patch: &Value) -> Value {
-    let mut patched = object.clone();
-    json_patch::merge(&mut patched, patch);
-    patched
+    merge_owned(object.clone(), patch)
+}
+
+/// The same without a copy of the object.
+pub fn merge_owned(mut object: Value, patch: &Value) -> Value {
+    json_patch::merge(&mut object, patch);
+    object
 }
 
 /// Applies a strategic merge patch: lists are merged by the schema's merge keys. Custom resources
 /// have none, so upstream answers 415 for them before it comes to this.
 pub fn strategic(object: &Value, patch: &Value, schema: &Schema) -> Result<Value, PatchError> {
+    strategic_owned(object.clone(), patch, schema)
+}
+
+/// The same without a copy of the object.
+pub fn strategic_owned(object: Value, patch: &Value, schema: &Schema) -> Result<Value, PatchError> {
     let (Value::Object(fields), Value::Object(patch)) = (object, patch) else {
         return Err(PatchError::Malformed("invalid JSON document".into()));
     };
@@ -63,7 +72,7 @@ pub fn strategic(object: &Value, patch: &Value, schema: &Schema) -> Result<Value
         Type::Object(object) => Some(&**object),
         _ => None,
     };
-    strategic::object(fields.clone(), patch.clone(), ty, &mut Steps::default()).map(Value::Object)
+    strategic::object(fields, patch.clone(), ty, &mut Steps::default()).map(Value::Object)
 }
 
 #[cfg(test)]

@@ -7,13 +7,22 @@ use crate::{Presence, Schema, Type};
 /// Makes a decoded object what it would be after upstream stored it as protobuf: an empty list or map in a field
 /// that is always written becomes null.
 pub fn nullify_empty(object: &mut Value, schema: &Schema) {
-    walk(object, &schema.root);
+    canonicalize(object, schema);
+}
+
+/// The same; returns whether it changed the object.
+pub fn canonicalize(object: &mut Value, schema: &Schema) -> bool {
+    let mut has_changed = false;
+    walk(object, &schema.root, &mut has_changed);
+    has_changed
 }
 
 /// The decoder has bounded the depth.
-fn walk(value: &mut Value, ty: &Type) {
+fn walk(value: &mut Value, ty: &Type, has_changed: &mut bool) {
     match (value, ty) {
-        (Value::Array(items), Type::List(list)) => items.iter_mut().for_each(|item| walk(item, &list.items)),
+        (Value::Array(items), Type::List(list)) => {
+            items.iter_mut().for_each(|item| walk(item, &list.items, has_changed))
+        }
         (Value::Object(fields), Type::Object(object)) => {
             for (name, value) in fields.iter_mut().filter(|(_, value)| value.is_array() || value.is_object())
             {
@@ -24,8 +33,8 @@ fn walk(value: &mut Value, ty: &Type) {
                     _ => false,
                 };
                 match is_empty && field.presence == Presence::Always {
-                    true => *value = Value::Null,
-                    false => walk(value, &field.ty),
+                    true => (*value, *has_changed) = (Value::Null, true),
+                    false => walk(value, &field.ty, has_changed),
                 }
             }
         }

@@ -9,7 +9,7 @@ mod wire;
 mod write;
 
 use crate::{Gvk, Schema, Schemas};
-pub use empty::nullify_empty;
+pub use empty::{canonicalize, nullify_empty};
 pub use list::{list_envelope, list_item};
 use read::Messages;
 use serde_json::Value;

@@ -129,9 +129,11 @@ impl Writer {
         self.raw(u64::from(tag) << 3 | 2);
         let start = self.0.len();
         write(self)?;
-        let mut length = Writer::default();
-        length.raw((self.0.len() - start) as u64);
-        self.0.splice(start..start, length.0);
+        // The length is known only now: it is appended, and then moved before the content.
+        let end = self.0.len();
+        self.raw((end - start) as u64);
+        let length_bytes = self.0.len() - end;
+        self.0[start..].rotate_right(length_bytes);
         Ok(())
     }
 }

@@ -7,6 +7,7 @@ use crate::types::{Either, Field, List, Object, Part, Presence, Scalar, Type};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
+use skiff_apimachinery::value::get;
 
 /// A value that does not fit its schema; where, and what it should be.
 pub(super) type Unfit = String;
@@ -30,7 +31,7 @@ fn parts(
             Part::Embedded(tag, parts) => out.message(*tag, |out| self::parts(out, fields, object, parts))?,
             Part::Field(tag, at) => {
                 let field = &object.fields[*at];
-                self::field(out, *tag, field, fields.get(&field.name))
+                self::field(out, *tag, field, get(fields, &field.name))
                     .map_err(|unfit| below(&field.name, unfit))?;
             }
         }
@@ -72,8 +73,12 @@ fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unf
 /// JSON as Go writes it, with HTML's special characters escaped. Upstream's controllers compare the data of
 /// ControllerRevisions with their own encoding byte by byte.
 fn raw_json(value: &Value) -> String {
-    let mut escaped = String::new();
-    for c in value.to_string().chars() {
+    let text = value.to_string();
+    if text.bytes().all(|byte| byte.is_ascii() && !matches!(byte, b'<' | b'>' | b'&')) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
         match c {
             '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
                 escaped.push_str(&format!("\\u{:04x}", u32::from(c)))
