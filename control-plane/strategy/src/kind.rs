@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::marker::PhantomData;
 
-use serde::de::Error as _;
-use serde::de::value::MapDeserializer;
 use serde_json::Value;
 use skiff_apimachinery::field::{Error, ErrorList, ErrorType};
 
+use crate::decoded::{Decoded, decode, edit, take_or_decode};
 use crate::meta;
 use crate::strategy::{Strategy, Subresource};
 
@@ -53,6 +52,32 @@ pub trait Kind: Sync {
     /// Validates an update. Errors that the old object has too are allowed (ratcheting), so what an earlier
     /// release accepted can be changed in other fields, and can lose its finalizers.
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Validated;
+
+    /// Prepares a new object, or an update if `old` is set. Also returns the structs, for [`Kind::validate_write`].
+    fn prepare_write(
+        &self,
+        object: &mut Value,
+        old: Option<&Value>,
+        subresource: Option<Subresource>,
+        warn: &dyn Fn(String),
+    ) -> (bool, Decoded) {
+        let has_changed = match old {
+            None => self.prepare_for_create(object, warn),
+            Some(old) => self.prepare_for_update(object, old, subresource),
+        };
+        (has_changed, Decoded::default())
+    }
+
+    /// Validates the same write, without decoding its objects again.
+    fn validate_write(
+        &self,
+        object: &Value,
+        old: Option<&Value>,
+        subresource: Option<Subresource>,
+        _decoded: Decoded,
+    ) -> Validated {
+        old.map_or_else(|| self.validate(object), |old| self.validate_update(object, old, subresource))
+    }
 }
 
 /// The kinds of a module.
@@ -71,71 +96,101 @@ impl<T: Strategy> Kind for Typed<T> {
     }
 
     fn set_defaults(&self, object: &mut Value) -> bool {
-        edit(object, None, &T::set_defaults)
+        edit(object, None, &T::set_defaults).has_changed
     }
 
     fn set_status_defaults(&self, object: &mut Value) -> bool {
-        edit(object, Some(Subresource::Status), &T::set_defaults)
+        edit(object, Some(Subresource::Status), &T::set_defaults).has_changed
     }
 
     fn as_managed(&self, object: &Value) -> Option<Value> {
         let (set_defaults, mut object) = (T::MANAGED_DEFAULTS?, object.clone());
-        edit(&mut object, None, &set_defaults).then_some(object)
+        edit(&mut object, None, &set_defaults).has_changed.then_some(object)
     }
 
     fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
-        edit(object, None, &|new: &mut T| {
-            new.prepare_warnings().into_iter().for_each(warn);
-            new.prepare_for_create();
-        })
+        self.prepare_write(object, None, None, warn).0
     }
 
     fn prepare_for_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) -> bool {
-        let Ok(old) = decode::<T>(old, subresource) else { return false };
-        edit(object, subresource, &|new: &mut T| match subresource {
-            None => new.prepare_for_update(&old),
-            Some(subresource) => new.prepare_for_subresource(&old, subresource),
-        })
+        self.prepare_write(object, Some(old), subresource, &drop).0
     }
 
     fn validate(&self, object: &Value) -> Validated {
-        let new = match decode::<T>(object, None) {
-            Ok(new) => new,
-            Err(error) => return undecodable(&error),
-        };
-        let mut errors = ErrorList::default();
-        meta::validate_name(new.metadata(), T::NAME, &mut errors);
-        meta::validate_object_meta(new.metadata(), T::STANDARD_FINALIZERS, &mut errors);
-        new.validate(&mut errors);
-        let warnings = if errors.is_empty() { new.warnings(None) } else { Vec::new() };
-        Validated { errors, warnings }
+        self.validate_write(object, None, None, Decoded::default())
     }
 
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Validated {
-        let (new, old) = match (decode::<T>(object, subresource), decode::<T>(old, subresource)) {
-            (Ok(new), Ok(old)) => (new, old),
-            (Err(error), _) | (_, Err(error)) => return undecodable(&error),
-        };
-        let validate = |new: &T, errors: &mut ErrorList| {
-            meta::validate_object_meta_update(new.metadata(), old.metadata(), T::STANDARD_FINALIZERS, errors);
-            match subresource {
-                None => new.validate_update(&old, errors),
-                Some(subresource) => new.validate_subresource(&old, subresource, errors),
-            }
-        };
-        let is_only_metadata = || {
-            let mut rest = new.clone();
-            rest.metadata_mut().clone_from(old.metadata());
-            rest == old
-        };
-        let errors = ratcheted_if(&new, &old, validate, is_only_metadata);
-        let warnings = match subresource {
-            _ if !errors.is_empty() => Vec::new(),
-            None => new.warnings(Some(&old)),
-            Some(subresource) => new.subresource_warnings(&old, subresource),
-        };
-        Validated { errors, warnings }
+        self.validate_write(object, Some(old), subresource, Decoded::default())
     }
+
+    fn prepare_write(
+        &self,
+        object: &mut Value,
+        old: Option<&Value>,
+        subresource: Option<Subresource>,
+        warn: &dyn Fn(String),
+    ) -> (bool, Decoded) {
+        let Ok(old) = old.map(|old| decode::<T>(old, subresource)).transpose() else {
+            return (false, Decoded::default());
+        };
+        let edited = edit::<T>(object, subresource, &|new: &mut T| match (&old, subresource) {
+            (None, _) => {
+                new.prepare_warnings().into_iter().for_each(warn);
+                new.prepare_for_create();
+            }
+            (Some(old), None) => new.prepare_for_update(old),
+            (Some(old), Some(subresource)) => new.prepare_for_subresource(old, subresource),
+        });
+        (edited.has_changed, Decoded::of(edited.decoded, old))
+    }
+
+    fn validate_write(
+        &self,
+        object: &Value,
+        old: Option<&Value>,
+        subresource: Option<Subresource>,
+        decoded: Decoded,
+    ) -> Validated {
+        let new = take_or_decode::<T>(decoded.new, object, subresource);
+        let old = old.map(|old| take_or_decode::<T>(decoded.old, old, subresource));
+        match (&new, &old) {
+            (Ok(new), None) => validate_create(new),
+            (Ok(new), Some(Ok(old))) => validate_update(new, old, subresource),
+            (Err(error), _) | (_, Some(Err(error))) => undecodable(error),
+        }
+    }
+}
+
+fn validate_create<T: Strategy>(new: &T) -> Validated {
+    let mut errors = ErrorList::default();
+    meta::validate_name(new.metadata(), T::NAME, &mut errors);
+    meta::validate_object_meta(new.metadata(), T::STANDARD_FINALIZERS, &mut errors);
+    new.validate(&mut errors);
+    let warnings = if errors.is_empty() { new.warnings(None) } else { Vec::new() };
+    Validated { errors, warnings }
+}
+
+fn validate_update<T: Strategy>(new: &T, old: &T, subresource: Option<Subresource>) -> Validated {
+    let validate = |new: &T, errors: &mut ErrorList| {
+        meta::validate_object_meta_update(new.metadata(), old.metadata(), T::STANDARD_FINALIZERS, errors);
+        match subresource {
+            None => new.validate_update(old, errors),
+            Some(subresource) => new.validate_subresource(old, subresource, errors),
+        }
+    };
+    let is_only_metadata = || {
+        let mut rest = new.clone();
+        rest.metadata_mut().clone_from(old.metadata());
+        rest == *old
+    };
+    let errors = ratcheted_if(new, old, validate, is_only_metadata);
+    let warnings = match subresource {
+        _ if !errors.is_empty() => Vec::new(),
+        None => new.warnings(Some(old)),
+        Some(subresource) => new.subresource_warnings(old, subresource),
+    };
+    Validated { errors, warnings }
 }
 
 /// The errors that `validate` finds in `new` and not in `old`.
@@ -180,85 +235,6 @@ fn undecodable(error: &serde_json::Error) -> Validated {
     let mut validated = Validated::default();
     validated.errors.add(ErrorType::Internal, "<nil>", error);
     validated
-}
-
-/// Decodes what a write through a subresource, or of the object itself, reads.
-fn decode<T: Strategy>(object: &Value, subresource: Option<Subresource>) -> Result<T, serde_json::Error> {
-    decode_unmanaged(object, subresource).or_else(|_| decode_repaired(object, subresource))
-}
-
-/// managedFields are most of an object, and no strategy reads them.
-fn decode_unmanaged<T: Strategy>(
-    object: &Value,
-    subresource: Option<Subresource>,
-) -> Result<T, serde_json::Error> {
-    let fields = object.as_object().ok_or_else(|| serde_json::Error::custom("expected an object"))?;
-    let metadata = without_managed_fields(&object["metadata"]);
-    let spec =
-        fields.get("spec").filter(|_| subresource == Some(Subresource::Status)).and_then(T::spec_for_status);
-    T::deserialize(MapDeserializer::new(fields.iter().map(|(name, value)| match (&metadata, &spec) {
-        (Some(metadata), _) if name == "metadata" => (name.as_str(), metadata),
-        (_, Some(spec)) if name == "spec" => (name.as_str(), spec),
-        _ => (name.as_str(), value),
-    })))
-}
-
-/// A copy of metadata without its managedFields, if it has any.
-fn without_managed_fields(metadata: &Value) -> Option<Value> {
-    let fields = metadata.as_object().filter(|fields| fields.contains_key("managedFields"))?;
-    let others = fields.iter().filter(|(name, _)| *name != "managedFields");
-    Some(others.map(|(name, value)| (name.clone(), value.clone())).collect())
-}
-
-fn decode_repaired<T: Strategy>(
-    object: &Value,
-    subresource: Option<Subresource>,
-) -> Result<T, serde_json::Error> {
-    let mut repaired = object.clone();
-    skiff_kube::repair(&mut repaired);
-    if let Some(fields) = repaired.as_object_mut() {
-        fields.retain(|name, _| name != "apiVersion" && name != "kind");
-    }
-    decode_unmanaged(&repaired, subresource)
-}
-
-/// Changes a JSON object through its struct. Only what `change` changes is written back, since the struct cannot
-/// hold every value that the API accepts.
-fn edit<T: Strategy>(object: &mut Value, subresource: Option<Subresource>, change: &dyn Fn(&mut T)) -> bool {
-    let Ok(mut before) = decode::<T>(object, subresource) else { return false };
-    let mut after = before.clone();
-    change(&mut after);
-    if after == before {
-        return false;
-    }
-    T::drop_unchanged(&mut before, &mut after);
-    let encoded = serde_json::to_value(before).ok().zip(serde_json::to_value(after).ok());
-    encoded.map(|(before, after)| overlay(object, &before, after)).is_some()
-}
-
-/// Applies the differences between `before` and `after` to `object`.
-fn overlay(object: &mut Value, before: &Value, after: Value) {
-    match (object, before, after) {
-        (Value::Object(fields), Value::Object(before), Value::Object(after)) => {
-            fields.retain(|name, _| after.contains_key(name) || !before.contains_key(name));
-            for (name, after) in after {
-                match before.get(&name) {
-                    Some(before) if *before == after => {}
-                    before => {
-                        overlay(fields.entry(name).or_insert(Value::Null), before.unwrap_or_default(), after)
-                    }
-                }
-            }
-        }
-        (Value::Array(items), Value::Array(before), Value::Array(after))
-            if items.len() == after.len() && before.len() == after.len() =>
-        {
-            let changed =
-                items.iter_mut().zip(before).zip(after).filter(|((_, before), after)| *before != after);
-            changed.for_each(|((item, before), after)| overlay(item, before, after));
-        }
-        (object, _, after) => *object = after,
-    }
 }
 
 #[cfg(test)]

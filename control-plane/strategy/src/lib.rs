@@ -16,6 +16,9 @@ pub mod batch;
 pub mod certificates;
 pub mod coordination;
 pub mod core;
+#[cfg(test)]
+mod corpus_tests;
+mod decoded;
 pub mod discovery;
 pub mod events;
 pub mod flowcontrol;
@@ -24,6 +27,7 @@ pub mod meta;
 pub mod networking;
 pub mod node;
 mod optional;
+mod overlay;
 pub mod policy;
 pub mod rbac;
 pub mod resource;
@@ -33,6 +37,7 @@ mod strategy;
 #[cfg(test)]
 mod testing;
 
+pub use decoded::Decoded;
 pub use kind::{Kind, Validated};
 pub use strategy::Subresource;
 

@@ -38,7 +38,7 @@ pub enum Subresource {
 /// and increments the generation when the spec changes. It also ratchets: an error that validating the old object
 /// against itself gives is dropped, so no rule needs to check whether the old object broke it too.
 pub(crate) trait Strategy:
-    Resource + Metadata<Ty = ObjectMeta> + Clone + PartialEq + Serialize + DeserializeOwned + 'static
+    Resource + Metadata<Ty = ObjectMeta> + Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static
 {
     /// The format of its names.
     const NAME: NameFormat = validation::dns1123_subdomain;
@@ -50,8 +50,10 @@ pub(crate) trait Strategy:
     /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
     fn set_defaults(&mut self) {}
 
-    /// Removes large fields that an edit left alone from both its sides, which saves encoding them.
-    fn drop_unchanged(_before: &mut Self, _after: &mut Self) {}
+    /// Both sides of an edit as JSON. They may lack large fields that it left alone; `after` ends as it was.
+    fn encode_edit(before: Self, after: &mut Self) -> [serde_json::Result<String>; 2] {
+        [&before, &*after].map(serde_json::to_string)
+    }
 
     /// The part of a spec that the defaults and rules of a status update read; `None` for all of it.
     fn spec_for_status(_spec: &Value) -> Option<Value> {

@@ -53,12 +53,15 @@ impl Strategy for Pod {
         defaults::set_pod_defaults(self);
     }
 
-    fn drop_unchanged(before: &mut Self, after: &mut Self) {
-        if before.spec == after.spec {
-            (before.spec, after.spec) = (None, None);
-        } else if let (Some(before), Some(after)) = (&mut before.spec, &mut after.spec) {
-            trim::drop_equal_lists(before, after);
+    fn encode_edit(mut before: Self, after: &mut Self) -> [serde_json::Result<String>; 2] {
+        if before.spec != after.spec {
+            return [&before, &*after].map(serde_json::to_string);
         }
+        before.spec = None;
+        let spec = after.spec.take();
+        let texts = [&before, &*after].map(serde_json::to_string);
+        after.spec = spec;
+        texts
     }
 
     fn spec_for_status(spec: &Value) -> Option<Value> {

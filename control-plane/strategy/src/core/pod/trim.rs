@@ -1,12 +1,8 @@
-//! Keeps the long lists of a pod's spec out of the conversions between JSON and structs that do not need them.
+//! Keeps the long lists of a pod's spec out of the structs of a status update, which does not need them.
 //!
 //! Upstream has no counterpart: its registry works on structs throughout.
 
 use serde_json::Value;
-use skiff_kube::core::PodSpec;
-
-use super::containers;
-use crate::prelude::*;
 
 /// The fields of a spec or a container that no rule of a status update reads, and that no other field's default
 /// depends on.
@@ -38,30 +34,6 @@ pub(super) fn for_status(value: &Value) -> Value {
         _ => (name.clone(), value.clone()),
     });
     Value::Object(copies.collect())
-}
-
-/// Removes the lists that an edit left alone from both its sides.
-pub(super) fn drop_equal_lists(before: &mut PodSpec, after: &mut PodSpec) {
-    drop_equal(&mut before.volumes, &mut after.volumes);
-    drop_equal(&mut before.tolerations, &mut after.tolerations);
-    // A list whose length has changed is written back whole.
-    let lengths = |spec: &PodSpec| (spec.init_containers.items().len(), spec.containers.len());
-    if lengths(before) != lengths(after) {
-        return;
-    }
-    for (before, after) in containers::declared_mut(before).zip(containers::declared_mut(after)) {
-        drop_equal(&mut before.args, &mut after.args);
-        drop_equal(&mut before.env, &mut after.env);
-        drop_equal(&mut before.env_from, &mut after.env_from);
-        drop_equal(&mut before.ports, &mut after.ports);
-        drop_equal(&mut before.volume_mounts, &mut after.volume_mounts);
-    }
-}
-
-fn drop_equal<T: PartialEq>(before: &mut Option<T>, after: &mut Option<T>) {
-    if before == after {
-        (*before, *after) = (None, None);
-    }
 }
 
 #[cfg(test)]
