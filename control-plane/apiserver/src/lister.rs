@@ -25,6 +25,17 @@ pub trait Listers: Sync {
     /// 404 if it does not exist; storage errors.
     async fn get(&self, target: &Target, stale: bool) -> Result<Stored>;
 
+    /// The same without a copy of what the watch cache holds.
+    ///
+    /// # Errors
+    /// As [`Listers::get`].
+    async fn get_shared(&self, target: &Target, stale: bool) -> Result<Arc<Stored>> {
+        self.get(target, stale).await.map(Arc::new)
+    }
+
+    /// Makes later reads go to storage, even for objects that this request has read already.
+    fn invalidate(&self) {}
+
     /// The client for the few writes: quota usage, auto-provisioned namespaces, a legacy token's last use.
     fn client(&self) -> &dyn WriteClient;
 }

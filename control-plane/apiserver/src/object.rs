@@ -4,13 +4,14 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Map, Value};
+use skiff_apimachinery::value::get;
 
 use crate::error::{Error, Result};
 
 /// The value at a path of fields: `metadata.name`.
 #[must_use]
 pub fn at<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('.').try_fold(value, |value, field| value.get(field))
+    path.split('.').try_fold(value, |value, field| get(value.as_object()?, field))
 }
 
 /// The string at a path; empty if absent.
@@ -131,6 +132,6 @@ pub(crate) fn uid() -> String {
     let mut bytes: [u8; 16] = rand::random();
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = format!("{:032x}", u128::from_be_bytes(bytes));
     format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }

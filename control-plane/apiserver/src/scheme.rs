@@ -5,8 +5,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use skiff_schema::decode::Document;
-use skiff_schema::{FieldValidation, Schema, Schemas};
+use skiff_schema::{FieldValidation, Schema, Schemas, decode};
 
 use crate::error::{Error, Result};
 
@@ -21,7 +20,13 @@ pub(crate) fn schema(group: &str, version: &str, kind: &str) -> Result<&'static 
 
 /// Round-trips an object through its schema: non-optional fields are present and ordered, and quantities and times
 /// canonical. Semantically equal objects are then equal.
-pub(crate) fn normalize(object: Value, schema: &Schema) -> Result<Value> {
-    let decoded = Document::of(object).decode(schema, FieldValidation::Ignore);
-    decoded.map(|(object, _)| object).map_err(|error| Error::bad_request(error.to_string()))
+pub(crate) fn normalize(mut object: Value, schema: &Schema) -> Result<Value> {
+    normalize_in_place(&mut object, schema)?;
+    Ok(object)
+}
+
+/// The same; returns whether more than the order of fields has changed.
+pub(crate) fn normalize_in_place(object: &mut Value, schema: &Schema) -> Result<bool> {
+    let normalized = decode::normalize(object, schema, FieldValidation::Ignore);
+    normalized.map(|normalized| normalized.has_changed).map_err(|error| Error::bad_request(error.to_string()))
 }

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{MutableAttributes, Operation};
@@ -136,6 +137,11 @@ pub(super) fn push(list: &mut Value, item: Value) {
     }
 }
 
+/// Decodes the fields of a stored object that a plugin reads; the rest of its text is skipped.
+pub(super) fn project<T: DeserializeOwned>(stored: &Stored) -> Result<T> {
+    serde_json::from_slice(stored.json()).map_err(Error::internal)
+}
+
 /// Reads the cluster-scoped objects of a built-in resource by name.
 pub(super) struct Getter(pub(super) Arc<Resource>);
 
@@ -145,16 +151,16 @@ impl Getter {
     }
 
     /// 404 if it does not exist.
-    pub(super) async fn get(&self, listers: &dyn Listers, name: &str) -> Result<Stored> {
+    pub(super) async fn get(&self, listers: &dyn Listers, name: &str) -> Result<Arc<Stored>> {
         let target = Target::new(&self.0, "", name);
-        match listers.get(&target, true).await {
+        match listers.get_shared(&target, true).await {
             // This server may lag behind the one that created it.
-            Err(error) if error.code() == 404 => listers.get(&target, false).await,
+            Err(error) if error.code() == 404 => listers.get_shared(&target, false).await,
             found => found,
         }
     }
 
-    pub(super) async fn find(&self, listers: &dyn Listers, name: &str) -> Result<Option<Stored>> {
+    pub(super) async fn find(&self, listers: &dyn Listers, name: &str) -> Result<Option<Arc<Stored>>> {
         match self.get(listers, name).await {
             Err(error) if error.code() == 404 => Ok(None),
             found => found.map(Some),

@@ -145,26 +145,23 @@ impl Chain {
     /// Runs the policies and webhooks of users, and then everything again if one of them changed the object: a
     /// sidecar that a webhook has injected needs its token and its default resources too.
     async fn admit_dynamic(&self, listers: &dyn Listers, attrs: &mut MutableAttributes<'_>) -> Result<()> {
+        admit_all(&self.dynamic, listers, attrs).await?;
+        if !reinvocation::begin_second_round() {
+            return Ok(());
+        }
         // Built-in plugins change only pods and new objects.
         let may_change = attrs.operation == Operation::Create || attrs.attributes().written("Pod").is_some();
         // As text, which is a fraction of a copy's size. It is parsed to rule out a mere change of order.
         let snapshot = |attrs: &MutableAttributes<'_>| {
             attrs.object.as_deref().filter(|_| may_change).and_then(|object| serde_json::to_vec(object).ok())
         };
-        let differs = |before: Option<Vec<u8>>, attrs: &MutableAttributes<'_>| {
-            before != snapshot(attrs)
-                && before.is_some_and(|text| {
-                    serde_json::from_slice::<Value>(&text).ok().as_ref() != attrs.object.as_deref()
-                })
-        };
-        let before = snapshot(attrs);
-        admit_all(&self.dynamic, listers, attrs).await?;
-        if !reinvocation::begin_second_round() && !differs(before, attrs) {
-            return Ok(());
-        }
         let before = snapshot(attrs);
         admit_all(&self.builtin, listers, attrs).await?;
-        if differs(before, attrs) {
+        if before != snapshot(attrs)
+            && before.is_some_and(|text| {
+                serde_json::from_slice::<Value>(&text).ok().as_ref() != attrs.object.as_deref()
+            })
+        {
             reinvocation::changed();
         }
         admit_all(&self.dynamic, listers, attrs).await

@@ -3,17 +3,28 @@
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle` and `plugin/pkg/admission/namespace`.
 
 use async_trait::async_trait;
+use serde::Deserialize;
 use serde_json::json;
 
-use super::attributes::{Getter, forbidden};
+use super::attributes::{Getter, forbidden, project};
 use super::{AdmissionPlugin, Attributes, MutableAttributes, Operation};
 use crate::error::{Cause, Result};
 use crate::lister::Listers;
-use crate::object;
 use crate::resource::Registry;
 
 /// Namespaces that the cluster cannot do without.
 const IMMORTAL_NAMESPACES: [&str; 3] = ["default", "kube-system", "kube-public"];
+
+/// What [`NamespaceLifecycle`] reads of a Namespace.
+#[derive(Deserialize)]
+struct Namespace {
+    status: Option<NamespaceStatus>,
+}
+
+#[derive(Deserialize)]
+struct NamespaceStatus {
+    phase: Option<String>,
+}
 
 /// Nothing is created in a namespace that is absent or terminating.
 pub struct NamespaceLifecycle {
@@ -45,7 +56,9 @@ impl AdmissionPlugin for NamespaceLifecycle {
             return Ok(());
         }
         let name = target.namespace.as_str();
-        if object::text(&self.namespaces.get(listers, name).await?.value()?, "status.phase") != "Terminating"
+        let stored = self.namespaces.get(listers, name).await?;
+        if project::<Namespace>(&stored)?.status.and_then(|status| status.phase).as_deref()
+            != Some("Terminating")
         {
             return Ok(());
         }

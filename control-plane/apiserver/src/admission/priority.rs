@@ -5,15 +5,30 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::Value;
+use serde::Deserialize;
 
-use super::attributes::forbidden;
+use super::attributes::{forbidden, project};
 use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
 use crate::request::Target;
 use crate::resource::{Registry, Resource};
+
+/// What the plugin reads of a PriorityClass.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PriorityClass {
+    metadata: Metadata,
+    value: Option<i64>,
+    global_default: Option<bool>,
+    preemption_policy: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    name: String,
+}
 
 /// Sets the priority of pods.
 pub struct Priority {
@@ -31,19 +46,17 @@ impl Priority {
     }
 
     /// The PriorityClass of a name; the global default if it is empty.
-    async fn class(&self, listers: &dyn Listers, name: &str) -> Result<Option<Value>> {
+    async fn class(&self, listers: &dyn Listers, name: &str) -> Result<Option<PriorityClass>> {
         if !name.is_empty() {
-            return match listers.get(&Target::new(&self.classes, "", name), false).await {
+            return match listers.get_shared(&Target::new(&self.classes, "", name), false).await {
                 Err(error) if error.code() == 404 => Ok(None),
-                found => found?.value().map(Some),
+                found => found.and_then(|found| project(&found)).map(Some),
             };
         }
         let (classes, _) = listers.caches().of(&self.classes)?.objects("").await?;
-        let classes = classes.iter().filter_map(|class| class.value().ok());
+        let classes = classes.iter().filter_map(|class| project::<PriorityClass>(class).ok());
         // Of several defaults, the lowest.
-        Ok(classes
-            .filter(|class| object::flag(class, "globalDefault"))
-            .min_by_key(|class| class["value"].as_i64()))
+        Ok(classes.filter(|class| class.global_default == Some(true)).min_by_key(|class| class.value))
     }
 }
 
@@ -68,7 +81,7 @@ impl AdmissionPlugin for Priority {
             return Err(forbidden(target, why));
         }
         let (value, policy) = match &class {
-            Some(class) => (class["value"].as_i64().unwrap_or(0), class.get("preemptionPolicy").cloned()),
+            Some(class) => (class.value.unwrap_or(0), class.preemption_policy.as_deref()),
             None => (0, None),
         };
         let own = pod["spec"]["priority"].as_i64();
@@ -81,10 +94,10 @@ impl AdmissionPlugin for Priority {
             return Err(forbidden(target, why));
         }
         if let Some(class) = &class {
-            pod["spec"]["priorityClassName"] = class["metadata"]["name"].clone();
+            pod["spec"]["priorityClassName"] = class.metadata.name.as_str().into();
         }
         pod["spec"]["priority"] = value.into();
-        let policy = policy.as_ref().and_then(Value::as_str).unwrap_or("PreemptLowerPriority");
+        let policy = policy.unwrap_or("PreemptLowerPriority");
         if let Some(own) = pod["spec"]["preemptionPolicy"].as_str().filter(|own| *own != policy) {
             let why = format!(
                 "the string value of PreemptionPolicy ({own}) must not be provided in pod spec; priority admission \
@@ -101,7 +114,7 @@ impl AdmissionPlugin for Priority {
             return Ok(());
         }
         let Some(default) = self.class(listers, "").await? else { return Ok(()) };
-        let name = object::text(&default, "metadata.name");
+        let name = default.metadata.name;
         if name == attributes.target.name {
             return Ok(());
         }

@@ -2,13 +2,14 @@
 //!
 //! Upstream: `plugin/pkg/admission/serviceaccount`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::attributes::{CONTAINER_LISTS, forbidden, items, items_mut, push};
+use super::attributes::{CONTAINER_LISTS, forbidden, items, items_mut, project, push};
 use super::{AdmissionPlugin, Attributes, MutableAttributes};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
@@ -27,6 +28,25 @@ pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 /// On a service account: its pods may use only the secrets that it lists.
 const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
+/// What the plugin reads of a ServiceAccount.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Account {
+    metadata: Metadata,
+    automount_service_account_token: Option<bool>,
+    #[serde(default)]
+    secrets: Value,
+    /// Pods get it as it is stored.
+    #[serde(default)]
+    image_pull_secrets: Value,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    name: String,
+    annotations: Option<BTreeMap<String, String>>,
+}
+
 /// Gives pods their service accounts.
 pub struct ServiceAccount {
     accounts: Arc<Resource>,
@@ -42,8 +62,8 @@ impl ServiceAccount {
         Ok(ServiceAccount { accounts: accounts.ok_or_else(Error::unknown_resource)? })
     }
 
-    async fn account(&self, listers: &dyn Listers, pod: &Target, name: &str, stale: bool) -> Result<Value> {
-        match listers.get(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
+    async fn account(&self, listers: &dyn Listers, pod: &Target, name: &str, stale: bool) -> Result<Account> {
+        match listers.get_shared(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
             Err(error) if error.code() == 404 => {
                 let namespace = &pod.namespace;
                 let why = format!(
@@ -51,7 +71,7 @@ impl ServiceAccount {
                 );
                 Err(forbidden(pod, why))
             }
-            found => found?.value(),
+            found => found.and_then(|found| project(&found)),
         }
     }
 }
@@ -76,14 +96,14 @@ impl AdmissionPlugin for ServiceAccount {
         let spec = &mut pod["spec"];
         spec["serviceAccountName"] = name.clone().into();
         spec["serviceAccount"] = name.into();
-        let automounts = |owner: &Value| owner["automountServiceAccountToken"].as_bool();
-        if automounts(spec).or(automounts(&account)).unwrap_or(true) {
+        let automounts = spec["automountServiceAccountToken"].as_bool();
+        if automounts.or(account.automount_service_account_token).unwrap_or(true) {
             mount(spec);
         }
-        if let Some(secrets) = account.get("imagePullSecrets")
+        if !account.image_pull_secrets.is_null()
             && spec.get("imagePullSecrets").is_none_or(|own| items(own).next().is_none())
         {
-            spec["imagePullSecrets"] = secrets.clone();
+            spec["imagePullSecrets"] = account.image_pull_secrets;
         }
         Ok(())
     }
@@ -104,7 +124,8 @@ impl AdmissionPlugin for ServiceAccount {
         }
         // For a new pod, `admit` has just brought this server up to date.
         let account = self.account(listers, target, name, !is_ephemeral).await?;
-        let enforces = account["metadata"]["annotations"][ENFORCE_MOUNTABLE_SECRETS].as_str();
+        let annotations = account.metadata.annotations.as_ref();
+        let enforces = annotations.and_then(|all| all.get(ENFORCE_MOUNTABLE_SECRETS)).map(String::as_str);
         if !matches!(enforces, Some("1" | "t" | "T" | "true" | "TRUE" | "True")) {
             return Ok(());
         }
@@ -153,21 +174,19 @@ fn secret_uses(spec: &Value) -> Vec<SecretUse<'_>> {
 }
 
 /// The first use of a secret that the service account does not list.
-fn unlisted_secret(spec: &Value, account: &Value) -> Option<String> {
+fn unlisted_secret(spec: &Value, account: &Account) -> Option<String> {
     fn names(list: &Value) -> impl Iterator<Item = &str> {
         items(list).map(|reference| object::text(reference, "name"))
     }
-    let because = format!(
-        "is not allowed because service account {} does not reference that",
-        object::text(account, "metadata.name")
-    );
-    let mountable: HashSet<&str> = names(&account["secrets"]).collect();
+    let because =
+        format!("is not allowed because service account {} does not reference that", account.metadata.name);
+    let mountable: HashSet<&str> = names(&account.secrets).collect();
     if let Some(SecretUse { name, user }) =
         secret_uses(spec).into_iter().find(|used| !mountable.contains(used.name))
     {
         return Some(format!("{user} secret.secretName=\"{name}\" {because} secret"));
     }
-    let listed: HashSet<&str> = names(&account["imagePullSecrets"]).collect();
+    let listed: HashSet<&str> = names(&account.image_pull_secrets).collect();
     let (index, name) =
         names(&spec["imagePullSecrets"]).enumerate().find(|(_, name)| !listed.contains(name))?;
     Some(format!("imagePullSecrets[{index}].name=\"{name}\" {because} imagePullSecret"))
@@ -219,12 +238,12 @@ fn mount(spec: &mut Value) {
     if !used || existing.is_some() {
         return;
     }
-    let volume = json!({"name": name, "projected": {"defaultMode": 420, "sources": [
+    let volume = json!({"name": name, "projected": {"sources": [
         {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [
             {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
         ]}},
-    ]}});
+    ], "defaultMode": 420}});
     push(&mut spec["volumes"], volume);
 }

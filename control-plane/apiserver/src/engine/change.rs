@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 use skiff_apimachinery::limits;
 use skiff_kube::metadata::PartialObjectMetadata;
-use skiff_schema::decode::Document;
+use skiff_schema::decode::normalize;
 use skiff_schema::patch::{self, PatchError};
 use skiff_schema::{Schema, apply};
 use skiff_store_api::pb::mvccpb::KeyValue;
@@ -86,7 +86,7 @@ impl Change {
             }
             _ => target.view_for_update(live),
         };
-        let patched = match self {
+        let mut patched = match self {
             Change::Edit(Edit(edit)) => {
                 let mut edited = view.into_owned();
                 edit(&mut edited)?;
@@ -98,21 +98,21 @@ impl Change {
                 return Ok(new.clone());
             }
             Change::Json(patch) => patch::json(&view, patch).map_err(|e| refusal(target, e))?,
-            Change::Merge(patch) => patch::merge(&view, patch),
+            Change::Merge(patch) => patch::merge_owned(view.into_owned(), patch),
             Change::Strategic(patch) => {
-                patch::strategic(&view, patch, schema).map_err(|e| refusal(target, e))?
+                patch::strategic_owned(view.into_owned(), patch, schema).map_err(|e| refusal(target, e))?
             }
             Change::Apply { configuration, force } => {
                 return applied(ctx, target, Some(&view), configuration, *force, schema);
             }
         };
         check_expected(target, live, &patched)?;
-        let (new, warnings) = Document::of(patched).decode(schema, ctx.validation).map_err(|error| {
+        let normalized = normalize(&mut patched, schema, ctx.validation).map_err(|error| {
             let cause = Cause::invalid("patch", &self.text(), error);
             Error::invalid_kind("", "", "", &[cause])
         })?;
-        warnings.into_iter().for_each(|warning| ctx.warn(warning));
-        Ok(new)
+        normalized.warnings.into_iter().for_each(|warning| ctx.warn(warning));
+        Ok(patched)
     }
 
     /// The patch as quoted in error messages.

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use skiff_strategy::Decoded;
 
+use super::listers::RequestListers;
 use super::{
-    Engine, RequestContext, Target, canonicalize, metadata, storage_prefix, storage_version, subresource,
-    validate,
+    Engine, RequestContext, Target, metadata, prepare, storage_prefix, storage_version, subresource, validate,
 };
 use crate::admission::{Attributes, ConnectAttributes, MutableAttributes, Operation};
 use crate::error::{Error, Result};
@@ -32,20 +33,17 @@ impl Engine {
         namespace: &str,
         mut object: Value,
     ) -> Result<Value> {
-        let mut tries = 1;
+        // Only a generated name is tried again. The text takes a fraction of a copy's time and memory.
+        let is_named = !object::text(&object, "metadata.name").is_empty();
+        let original = if is_named { Vec::new() } else { object::to_json(&object)? };
+        let mut attempts = 1;
         loop {
-            // Only a generated name is tried again.
-            let is_named = !object::text(&object, "metadata.name").is_empty();
-            let mut new = if is_named { object.take() } else { object.clone() };
-            let made_up = metadata::generate_name(&mut new)?;
-            match self.create_named(ctx, resource, namespace, new, false).await {
-                Err(error)
-                    if made_up && error.reason() == "AlreadyExists" && tries < MAX_GENERATE_NAME_ATTEMPTS =>
-                {
-                    tries += 1
-                }
+            let may_retry = metadata::generate_name(&mut object)? && attempts < MAX_GENERATE_NAME_ATTEMPTS;
+            match self.create_named(ctx, resource, namespace, object, false).await {
+                Err(error) if may_retry && error.reason() == "AlreadyExists" => attempts += 1,
                 done => return done,
             }
+            object = serde_json::from_slice(&original).map_err(Error::internal)?;
         }
     }
 
@@ -74,7 +72,10 @@ impl Engine {
         resource.check_crd_is_live(&name)?;
         let target = Target { resource: resource.clone(), namespace: namespace.to_owned(), name, part: None };
         let system_fields = metadata::system_fields(&new);
-        self.admit(ctx, &target, Operation::Create, Some(&mut new), None).await?;
+        let (listers, operation) = (RequestListers::new(self), Operation::Create);
+        let attrs =
+            MutableAttributes { writer: ctx, target: &target, operation, object: Some(&mut new), old: None };
+        self.admission.admit(&listers, attrs).await?;
         metadata::preserve_immutable(&mut new, &system_fields)?;
         metadata::dedup_owner_references(ctx, &mut new);
         if resource.has_status()
@@ -85,27 +86,34 @@ impl Engine {
             fields.shift_remove("status");
             new = normalize(new, schema)?;
         }
-        if resource.prepare_for_create(&mut new, &|warning| ctx.warn(warning)) {
-            new = normalize(new, schema)?;
-        }
-        canonicalize(resource, &mut new)?;
+        let decoded = prepare(ctx, &target, &mut new, None)?;
         let allocated = self.allocate(ctx, &target, &mut new, None).await?;
-        if let Err(error) = self.validate_create(ctx, &target, &new).await {
+        if let Err(error) = self.validate_create(&listers, ctx, &target, &new, decoded).await {
             self.roll_back(&allocated).await;
             return Err(error);
         }
-        let made = self.insert(ctx, &target, new).await;
+        let created = self.insert(ctx, &target, new).await;
         // After a timeout the Service may exist and use its allocations.
-        if made.as_ref().is_err_and(|error| error.code() < 500) {
+        if created.as_ref().is_err_and(|error| error.code() < 500) {
             self.roll_back(&allocated).await;
         }
-        made
+        created
     }
 
     /// Validation, and then the validating phase of admission.
-    async fn validate_create(&self, ctx: &RequestContext, target: &Target, new: &Value) -> Result<()> {
-        validate(ctx, target, new, None)?;
-        self.admit_validating(ctx, target, Operation::Create, Some(new), None).await
+    async fn validate_create(
+        &self,
+        listers: &RequestListers<'_>,
+        ctx: &RequestContext,
+        target: &Target,
+        new: &Value,
+        decoded: Decoded,
+    ) -> Result<()> {
+        validate(ctx, target, new, None, decoded)?;
+        let operation = Operation::Create;
+        let attributes = Attributes { writer: ctx, target, operation, object: Some(new), old: None };
+        self.admission.validate(listers, attributes).await?;
+        self.check_policies_readable(ctx, target, operation)
     }
 
     /// Stores a defaulted, validated and admitted object.

@@ -6,7 +6,9 @@ use std::collections::HashSet;
 
 use rand::RngExt;
 use serde_json::{Map, Value, json};
+use skiff_apimachinery::value::get;
 
+use super::is_equal_except;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::RequestContext;
@@ -76,7 +78,15 @@ pub(super) fn system_fields(object: &Value) -> Value {
 
 /// Restores the system fields from `old`.
 pub(super) fn preserve_immutable(new: &mut Value, old: &Value) -> Result<()> {
-    SYSTEM_FIELDS.iter().try_for_each(|field| object::set(new, field, old["metadata"].get(field).cloned()))
+    let (new, old) = (object::metadata(new)?, old["metadata"].as_object());
+    for field in SYSTEM_FIELDS {
+        match old.and_then(|old| get(old, field)) {
+            value if value == get(new, field) => {}
+            Some(value) => drop(new.insert(field.to_owned(), value.clone())),
+            None => drop(new.shift_remove(field)),
+        }
+    }
+    Ok(())
 }
 
 /// Removes repeated ownerReferences, with a warning.
@@ -100,26 +110,20 @@ pub(super) fn dedup_owner_references(ctx: &RequestContext, object: &mut Value) {
     }
 }
 
-/// Increments the generation if the spec changed, unless the strategy already has.
-pub(super) fn update_generation(new: &mut Value, old: &Value) -> Result<()> {
-    if new["metadata"]["generation"] == old["metadata"]["generation"] && has_other_spec(new, old) {
+/// Increments the generation if the spec changed, unless the strategy already has; returns whether it did.
+pub(super) fn update_generation(new: &mut Value, old: &Value) -> Result<bool> {
+    let is_due = new["metadata"]["generation"] == old["metadata"]["generation"]
+        && !is_equal_except(new, old, &["metadata", "status", "kind", "apiVersion"]);
+    if is_due {
         increment_generation(new)?;
     }
-    Ok(())
+    Ok(is_due)
 }
 
 /// Increments `metadata.generation`.
 pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
     let generation = object::at(object, "metadata.generation").and_then(Value::as_i64).unwrap_or(0);
     object::set(object, "generation", Some((generation + 1).into()))
-}
-
-/// Whether two objects differ outside of metadata and status.
-fn has_other_spec(one: &Value, other: &Value) -> bool {
-    let names = [one, other].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
-    names
-        .filter(|name| !["metadata", "status", "kind", "apiVersion"].contains(&name.as_str()))
-        .any(|name| one.get(name) != other.get(name))
 }
 
 /// Checks UID and resourceVersion preconditions; 409 if one fails.

@@ -31,6 +31,9 @@ mod unreadable;
 mod update;
 
 use serde_json::Value;
+use skiff_apimachinery::value::{equal, get};
+use skiff_schema::protobuf;
+use skiff_strategy::Decoded;
 
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
@@ -46,7 +49,8 @@ use crate::admission::Chain;
 use crate::cache::Caches;
 use crate::error::{Error, Result};
 pub use crate::request::{RequestContext, Target};
-use crate::resource::Resource;
+use crate::resource::{Resource, SubresourceKind};
+use crate::scheme::normalize_in_place;
 use crate::storage::Storage;
 use event_ttl::EventLeases;
 
@@ -91,17 +95,40 @@ fn storage_prefix(resource: &Resource) -> Result<&str> {
     Ok(&storage.prefix)
 }
 
-/// The last step before a built-in object is compared with the stored one, and stored.
-fn canonicalize(resource: &Resource, object: &mut Value) -> Result<()> {
+/// Sets the fields that the server owns, and puts the object in the form that is compared and stored. Returns the
+/// structs for [`validate`]: until then, only the allocator of Services may change the object.
+fn prepare(ctx: &RequestContext, target: &Target, new: &mut Value, old: Option<&Value>) -> Result<Decoded> {
+    let (resource, subresource) = (&target.resource, target.part.as_ref().map(|part| part.part));
+    let schema = resource.schema()?;
+    let (has_changed, mut decoded) =
+        resource.prepare_write(new, old, subresource, &|warning| ctx.warn(warning));
+    let mut is_outdated = has_changed && normalize_in_place(new, &schema)?;
     if resource.custom.is_none() {
-        skiff_schema::protobuf::nullify_empty(object, &*resource.schema()?);
+        is_outdated |= protobuf::canonicalize(new, &schema);
     }
-    Ok(())
+    // Neither scheduling nor the pruning in a status update is a change that `observedGeneration` follows.
+    if let Some(old) = old
+        && resource.strategy.counted
+        && !matches!(subresource, Some(SubresourceKind::Binding | SubresourceKind::Status))
+    {
+        is_outdated |= metadata::update_generation(new, old)?;
+    }
+    if is_outdated || resource.builtin() == "Service" {
+        decoded.invalidate();
+    }
+    Ok(decoded)
 }
 
 /// Validates a write and records its warnings; 422 if it is invalid.
-fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Value>) -> Result<()> {
-    let validated = target.resource.validate_write(new, old, target.part.as_ref().map(|part| part.part));
+fn validate(
+    ctx: &RequestContext,
+    target: &Target,
+    new: &Value,
+    old: Option<&Value>,
+    decoded: Decoded,
+) -> Result<()> {
+    let subresource = target.part.as_ref().map(|part| part.part);
+    let validated = target.resource.validate_write(new, old, subresource, decoded);
     if !validated.causes.is_empty() {
         return Err(match target.resource.builtin() {
             // Events of both groups are validated as the core kind.
@@ -117,8 +144,8 @@ fn validate(ctx: &RequestContext, target: &Target, new: &Value, old: Option<&Val
 fn is_same(one: &Value, other: &Value) -> bool {
     // Most writes change the status or the metadata, which are smaller than the spec.
     is_equal_except(&one["metadata"], &other["metadata"], &["resourceVersion", "managedFields"])
-        && one.get("status") == other.get("status")
-        && is_equal_except(one, other, &["metadata", "status"])
+        && equal(&one["status"], &other["status"])
+        && is_equal_except(one, other, &["metadata"])
         && has_same_managers(one, other)
 }
 
@@ -144,7 +171,10 @@ fn is_equal_except(one: &Value, other: &Value, ignored: &[&str]) -> bool {
     let (Some(one), Some(other)) = (one.as_object(), other.as_object()) else { return one == other };
     let counts = |name: &&String| !ignored.contains(&name.as_str());
     one.keys().filter(counts).count() == other.keys().filter(counts).count()
-        && one.iter().filter(|(name, _)| counts(name)).all(|(name, value)| other.get(name) == Some(value))
+        && one
+            .iter()
+            .filter(|(name, _)| counts(name))
+            .all(|(name, value)| get(other, name).is_some_and(|other| equal(value, other)))
 }
 
 #[cfg(test)]

@@ -125,12 +125,17 @@ impl Engine {
     /// # Errors
     /// 404 if it does not exist; storage errors.
     pub async fn get(&self, target: &Target, stale: bool) -> Result<Stored> {
+        self.get_shared(target, stale).await.map(Arc::unwrap_or_clone)
+    }
+
+    /// The same without a copy of what the watch cache holds.
+    pub(crate) async fn get_shared(&self, target: &Target, stale: bool) -> Result<Arc<Stored>> {
         let resource = &target.resource;
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
         let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         self.caches.to_served_version(resource, [&mut kv]).await?;
         self.wait_for_decoded(resource, std::slice::from_ref(&kv)).await;
-        self.decode(resource, &target.key(), &kv).map(Arc::unwrap_or_clone)
+        self.decode(resource, &target.key(), &kv)
     }
 
     /// The object that a write starts from, in the served version.

@@ -4,9 +4,11 @@
 //! Upstream: the `StatusREST`, `ScaleREST` and similar types in `pkg/registry`.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 use serde_json::{Value, json};
-use skiff_schema::apply::{self, FieldSet};
+use skiff_apimachinery::value::identical;
+use skiff_schema::apply::{self, ApplyError, FieldSet};
 use skiff_schema::{Gvk, Schema};
 
 use super::{RequestContext, Target, storage_version};
@@ -99,10 +101,12 @@ impl Target {
 /// `live` with what `new` has at these JSON pointers. No more than two copies of any part exist at a time.
 fn take(mut new: Value, live: &Value, paths: &[&str]) -> Value {
     let parts: Vec<_> = paths.iter().map(|path| new.pointer_mut(path).map(Value::take)).collect();
-    drop(new);
     let kept = live.as_object().into_iter().flatten().map(|(name, value)| {
-        let is_replaced = paths.iter().any(|path| path.strip_prefix('/') == Some(name.as_str()));
-        (name.clone(), if is_replaced { Value::Null } else { value.clone() })
+        if paths.iter().any(|path| path.strip_prefix('/') == Some(name.as_str())) {
+            return (name.clone(), Value::Null);
+        }
+        let unchanged = new.get_mut(name).map(Value::take).filter(|own| identical(own, value));
+        (name.clone(), unchanged.unwrap_or_else(|| value.clone()))
     });
     let mut whole = Value::Object(kept.collect());
     for (path, part) in paths.iter().zip(parts) {
@@ -113,7 +117,10 @@ fn take(mut new: Value, live: &Value, paths: &[&str]) -> Value {
 
 /// Copies the value at a JSON pointer; removes it from `to` if `from` lacks it.
 fn copy(from: &Value, to: &mut Value, path: &str) {
-    put(from.pointer(path).cloned(), to, path);
+    let value = from.pointer(path);
+    if !value.zip(to.pointer(path)).is_some_and(|(value, own)| identical(value, own)) {
+        put(value.cloned(), to, path);
+    }
 }
 
 fn put(value: Option<Value>, to: &mut Value, path: &str) {
@@ -209,29 +216,37 @@ fn scale(resource: &Resource, object: &Value) -> Value {
 
 /// The reset fields of an endpoint: it neither writes them nor records a manager for them.
 pub(super) fn reset(resource: &Resource, part: Option<SubresourceKind>) -> Result<FieldSet> {
+    /// A field set that is parsed once.
+    macro_rules! set {
+        ($fields:tt) => {{
+            static SET: LazyLock<Result<FieldSet, ApplyError>> =
+                LazyLock::new(|| FieldSet::from_fields_v1(&json!($fields)));
+            &*SET
+        }};
+    }
     let fields = match (part, resource.builtin()) {
-        (None, "CertificateSigningRequest") => json!({ "f:spec": {}, "f:status": {} }),
-        (None, _) if resource.has_status() => json!({ "f:status": {} }),
+        (None, "CertificateSigningRequest") => set!({ "f:spec": {}, "f:status": {} }),
+        (None, _) if resource.has_status() => set!({ "f:status": {} }),
         (Some(SubresourceKind::Status), "CertificateSigningRequest") => {
-            json!({ "f:spec": {}, "f:status": { "f:conditions": {} } })
+            set!({ "f:spec": {}, "f:status": { "f:conditions": {} } })
         }
         (Some(SubresourceKind::Status), "Deployment") => {
-            json!({ "f:spec": {}, "f:metadata": { "f:labels": {} } })
+            set!({ "f:spec": {}, "f:metadata": { "f:labels": {} } })
         }
         (Some(SubresourceKind::Status), "Pod") => {
-            json!({ "f:spec": {}, "f:metadata": { "f:ownerReferences": {} } })
+            set!({ "f:spec": {}, "f:metadata": { "f:ownerReferences": {} } })
         }
         (Some(SubresourceKind::Status), kind)
             if kind.is_empty() || STATUS_IGNORES_METADATA.contains(&kind) =>
         {
-            json!({ "f:spec": {}, "f:metadata": {} })
+            set!({ "f:spec": {}, "f:metadata": {} })
         }
-        (Some(SubresourceKind::Status), _) => json!({ "f:spec": {} }),
-        (Some(SubresourceKind::Approval), _) => json!({ "f:spec": {}, "f:status": { "f:certificate": {} } }),
-        (Some(SubresourceKind::Finalize), _) => json!({ "f:status": {} }),
-        _ => json!({}),
+        (Some(SubresourceKind::Status), _) => set!({ "f:spec": {} }),
+        (Some(SubresourceKind::Approval), _) => set!({ "f:spec": {}, "f:status": { "f:certificate": {} } }),
+        (Some(SubresourceKind::Finalize), _) => set!({ "f:status": {} }),
+        _ => set!({}),
     };
-    Ok(FieldSet::from_fields_v1(&fields)?)
+    Ok(fields.clone()?)
 }
 
 /// Updates managedFields after a write other than an apply.

@@ -5,9 +5,10 @@
 use serde_json::Value;
 use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_strategy::Decoded;
 
 use super::{
-    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, canonicalize, change, is_same, metadata,
+    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prepare,
     storage_prefix, storage_version, subresource, validate,
 };
 use crate::admission::Operation;
@@ -115,18 +116,9 @@ impl Engine {
             Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
             _ => self.admitted(ctx, target, change, &live).await?,
         };
-        if resource.prepare_for_update(&mut new, &live, subresource) {
-            new = normalize(new, &*resource.schema()?)?;
-        }
-        canonicalize(resource, &mut new)?;
-        // Neither scheduling nor the pruning in a status update is a change that `observedGeneration` follows.
-        if resource.strategy.counted
-            && !matches!(subresource, Some(SubresourceKind::Binding | SubresourceKind::Status))
-        {
-            metadata::update_generation(&mut new, &live)?;
-        }
+        let decoded = prepare(ctx, target, &mut new, Some(&live))?;
         let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;
-        if let Err(error) = self.validate_update(ctx, target, &new, &live).await {
+        if let Err(error) = self.validate_update(ctx, target, &new, &live, decoded).await {
             self.roll_back(&allocated).await;
             return Err(error);
         }
@@ -223,8 +215,9 @@ impl Engine {
         target: &Target,
         new: &Value,
         live: &Value,
+        decoded: Decoded,
     ) -> Result<()> {
-        validate(ctx, target, new, Some(live))?;
+        validate(ctx, target, new, Some(live), decoded)?;
         match target.part.as_ref().map(|part| part.part) {
             Some(SubresourceKind::Binding) => Ok(()),
             Some(SubresourceKind::Scale) => {

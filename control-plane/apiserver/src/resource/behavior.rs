@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use skiff_strategy::{Kind, Subresource as Typed, meta};
+use skiff_strategy::{Decoded, Kind, Subresource as Typed, meta};
 
 use super::{Resource, SubresourceKind, strategy};
 use crate::error::Cause;
@@ -89,44 +89,37 @@ impl Resource {
         self.typed()?.as_managed(object)
     }
 
-    /// Sets the fields that the server owns in a new object; returns whether it may have changed.
-    pub(crate) fn prepare_for_create(&self, object: &mut Value, warn: &dyn Fn(String)) -> bool {
-        if let Some(kind) = self.typed() {
-            return kind.prepare_for_create(object, warn);
-        }
-        (self.strategy.created)(object);
-        true
-    }
-
-    /// The same for an update.
-    pub(crate) fn prepare_for_update(
+    /// Sets the fields that the server owns; `old` is set for an update. Returns whether the object may have changed,
+    /// and the structs for [`Resource::validate_write`].
+    pub(crate) fn prepare_write(
         &self,
         object: &mut Value,
-        old: &Value,
+        old: Option<&Value>,
         part: Option<SubresourceKind>,
-    ) -> bool {
-        match (self.typed(), part) {
-            (_, Some(part)) if part.typed().is_none() => return false,
-            (Some(kind), _) => {
-                return kind.prepare_for_update(object, old, part.and_then(SubresourceKind::typed));
-            }
-            (None, None) => (self.strategy.updated)(object, old),
-            (None, Some(SubresourceKind::Status)) => (self.strategy.reported)(object, old),
-            (None, Some(_)) => return false,
+        warn: &dyn Fn(String),
+    ) -> (bool, Decoded) {
+        let subresource = part.and_then(SubresourceKind::typed);
+        match (self.typed(), old, part) {
+            (_, _, Some(_)) if subresource.is_none() => return (false, Decoded::default()),
+            (Some(kind), ..) => return kind.prepare_write(object, old, subresource, warn),
+            (None, None, _) => (self.strategy.created)(object),
+            (None, Some(old), None) => (self.strategy.updated)(object, old),
+            (None, Some(old), Some(SubresourceKind::Status)) => (self.strategy.reported)(object, old),
+            (None, Some(_), Some(_)) => return (false, Decoded::default()),
         }
-        true
+        (true, Decoded::default())
     }
 
     /// Validates an object; `old` is set for an update.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        self.validate_write(object, old, None).causes
+        self.validate_write(object, old, None, Decoded::default()).causes
     }
 
     /// Validates an update through a subresource.
     #[must_use]
     pub fn validate_subresource(&self, part: SubresourceKind, object: &Value, old: &Value) -> Vec<Cause> {
-        self.validate_write(object, Some(old), Some(part)).causes
+        self.validate_write(object, Some(old), Some(part), Decoded::default()).causes
     }
 
     /// Validates any write, metadata included.
@@ -135,6 +128,7 @@ impl Resource {
         object: &Value,
         old: Option<&Value>,
         part: Option<SubresourceKind>,
+        decoded: Decoded,
     ) -> Validated {
         if let Some(custom) = &self.custom {
             return custom.validate_write(object, old, part).into();
@@ -144,10 +138,9 @@ impl Resource {
             (_, Some(_)) if part == Some(SubresourceKind::Binding) => {
                 return self.validate_metadata(object, old);
             }
-            (Some(kind), None) => kind.validate(object).into(),
             // The parent of a Scale is validated as in an update of its own.
-            (Some(kind), Some(old)) => {
-                kind.validate_update(object, old, part.and_then(SubresourceKind::typed)).into()
+            (Some(kind), _) => {
+                kind.validate_write(object, old, part.and_then(SubresourceKind::typed), decoded).into()
             }
             (None, _) => {
                 let mut validated = self.validate_metadata(object, old);

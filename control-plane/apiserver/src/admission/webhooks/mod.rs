@@ -180,6 +180,8 @@ impl Dispatcher for Webhooks {
             let waiting = Waiting::start();
             let patch = self.call(listers, webhook, &subject).await?;
             drop(waiting);
+            // The call may have taken seconds, or had side effects.
+            listers.invalidate();
             let mut has_changed = false;
             if let (Some(patch), Some(sent)) = (patch, &subject.object) {
                 let wrong =
