@@ -63,11 +63,12 @@ class Client:
         if "token" in settings:
             self.headers["Authorization"] = f"Bearer {settings['token']}"
 
-    def send(self, method: str, path: str, body: Object | None = None, media_type: str = "json") -> Response:
-        """Sends a request. Code 0 stands for a connection that broke."""
+    def send(self, method: str, path: str, body: Any = None, media_type: str = "json") -> Response:
+        """Sends a request. A body is bytes, or is encoded as JSON. Code 0 stands for a connection that broke."""
+        encoded = body if body is None or isinstance(body, bytes) else json.dumps(body)
         headers = self.headers | {"Content-Type": f"application/{media_type}"}
         try:
-            self.connection.request(method, path, None if body is None else json.dumps(body), headers)
+            self.connection.request(method, path, encoded, headers)
             response = self.connection.getresponse()
             text = response.read().decode(errors="replace")
         except (OSError, http.client.HTTPException) as error:
