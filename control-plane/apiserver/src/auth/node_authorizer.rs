@@ -195,8 +195,8 @@ impl Nodes {
 
     /// Whether a pod of the node refers to an object of its namespace.
     fn any_pod(&self, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
-        let refers = |pod: &Arc<Stored>| self.is_on(pod, node) && pod.refers_to(resource, name, of_pod);
-        // To the cache, no namespace means all of them.
-        !namespace.is_empty() && self.pods.within(namespace).iter().any(refers)
+        let refers =
+            |pod: &Arc<Stored>| pod.namespace() == namespace && pod.refers_to(resource, name, of_pod);
+        !namespace.is_empty() && self.pods.on_node(node).iter().any(refers)
     }
 }

@@ -11,6 +11,7 @@ use skiff_store_api::pb::mvccpb::{Event, KeyValue};
 use skiff_store_api::watch::{WatchItem, WatchSpec};
 use tokio::sync::watch;
 
+use super::node_index::NodeIndex;
 use super::{Cache, Change};
 use crate::error::{Error, Result};
 use crate::offload;
@@ -70,8 +71,10 @@ async fn fill(cache: &Cache) -> Result<i64> {
         match page.next {
             Some(next) => position = next,
             None => {
+                let by_node = NodeIndex::new(&cache.resource, &objects);
                 let mut state = cache.state.lock();
                 state.fill(objects, page.revision);
+                state.by_node = by_node;
                 state.unreadable = unreadable;
                 drop(state);
                 cache.revision.send_replace(page.revision);
@@ -187,6 +190,11 @@ fn read_large(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
 
 fn advance(cache: &Cache, changes: Vec<(String, Change)>, revision: i64) {
     let mut state = cache.state.lock();
+    let previous = state.revision;
+    for (key, change) in &changes {
+        state.by_node.apply(key, change);
+        state.triggers.fire(change, previous);
+    }
     state.advance(changes, revision, Instant::now());
     let revision = state.revision;
     drop(state);

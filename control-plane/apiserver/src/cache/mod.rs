@@ -5,6 +5,8 @@
 //! * [`Caches`]: all of them, each started on first use.
 //! * [`CacheWatcher`]: a client's watch. If it falls behind the cache's history it reads the datastore's, so a slow
 //!   client loses nothing until that is compacted.
+//! * `indexed_watcher`, `node_index`: watches and lists of one node, at a cost that does not grow with the cluster.
+//! * `protobuf_events`: events that are encoded once for all watchers.
 //! * `conversion`: between the versions of a custom resource.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/storage/cacher`.
@@ -14,6 +16,9 @@ mod cacher;
 mod capacity;
 mod change;
 mod conversion;
+mod indexed_watcher;
+mod node_index;
+mod protobuf_events;
 #[cfg(test)]
 mod tests;
 mod watch_cache;
@@ -31,6 +36,7 @@ use tokio::task::AbortHandle;
 pub use cache_watcher::{CacheWatcher, WatchBatch};
 pub use change::Change;
 pub(crate) use conversion::ConversionClient;
+pub(crate) use indexed_watcher::IndexedWatcher;
 use watch_cache::State;
 
 use crate::error::{Error, Result};
@@ -55,6 +61,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Cache {
     resource: Arc<Resource>,
     storage: Storage,
+    protobuf_events: Mutex<protobuf_events::ProtobufEvents>,
     caches: Weak<Shared>,
     state: Mutex<State>,
     /// The revision that the cache has reached; 0 until it has synced.
@@ -81,6 +88,16 @@ impl Cache {
     /// As [`Cache::objects`], at storage revision `wanted` or later. `None` on timeout or if an object is
     /// unreadable.
     pub(crate) async fn since(&self, wanted: i64, namespace: &str) -> Option<(Vec<Arc<Stored>>, i64)> {
+        self.catch_up(wanted).await?;
+        let state = self.state.lock();
+        state.unreadable.is_empty().then(|| (state.within(namespace), state.revision))
+    }
+
+    /// Waits until the cache has reached any storage revision; `None` on timeout.
+    async fn catch_up(&self, wanted: i64) -> Option<()> {
+        if self.revision() >= wanted {
+            return Some(());
+        }
         let mut revision = self.revision.subscribe();
         let reached = async {
             loop {
@@ -93,9 +110,7 @@ impl Cache {
         };
         let count = u32::try_from(self.state.lock().objects.len()).unwrap_or(u32::MAX);
         let lag = LAG_PER_OBJECT.saturating_mul(count).clamp(LAG.0, LAG.1);
-        tokio::time::timeout(lag, reached).await.ok()?;
-        let state = self.state.lock();
-        state.unreadable.is_empty().then(|| (state.within(namespace), state.revision))
+        tokio::time::timeout(lag, reached).await.ok()
     }
 
     /// The keys of the objects that cannot be read, in a namespace or in all.
@@ -165,6 +180,9 @@ impl Cache {
     /// # Errors
     /// 504 on timeout.
     pub async fn wait_for_revision(&self, wanted: i64) -> Result<()> {
+        if self.revision() >= wanted {
+            return Ok(());
+        }
         let mut revision = self.revision.subscribe();
         let reached = tokio::time::timeout(SYNC_TIMEOUT, revision.wait_for(|revision| *revision >= wanted));
         match reached.await {
@@ -219,19 +237,21 @@ impl Caches {
         if resource.storage.is_none() {
             return Err(Error::method_not_allowed());
         }
+        let key = name(resource);
         let mut running = self.0.caches.lock();
         // A request in flight may have started a cache, which prunes by its schema, after its CRD changed.
         if resource.custom.is_some()
             && !is_replaced(resource)
-            && let Entry::Occupied(entry) = running.entry(name(resource))
+            && let Entry::Occupied(entry) = running.entry(key.clone())
             && is_replaced(&entry.get().0.resource)
         {
             terminate(entry.remove());
         }
-        let (cache, _) = running.entry(name(resource)).or_insert_with(|| {
+        let (cache, _) = running.entry(key).or_insert_with(|| {
             let cache = Arc::new(Cache {
                 resource: resource.clone(),
                 storage: self.0.storage.clone(),
+                protobuf_events: Mutex::default(),
                 caches: Arc::downgrade(&self.0),
                 state: Mutex::default(),
                 revision: watch::Sender::new(0),
@@ -257,19 +277,21 @@ fn terminate((cache, task): (Arc<Cache>, AbortHandle)) {
     task.abort();
     cache.terminated.store(true, Ordering::Release);
     // Wakes the watchers, which then see `terminated`.
+    cache.state.lock().wake_parked();
     cache.revision.send_modify(|_| {});
 }
 
 fn name(resource: &Resource) -> String {
-    format!("{}/{}", resource.api_version(), resource.plural)
+    [&*resource.group, &*resource.version, &*resource.plural].join("/")
 }
 
 impl Caches {
     /// The cache of a resource, if it is running and has synced.
     pub(crate) fn filled(&self, resource: &Resource) -> Option<Arc<Cache>> {
+        let key = name(resource);
         let running = self.0.caches.lock();
         running
-            .get(&name(resource))
+            .get(&key)
             .map(|(cache, _)| cache.clone())
             .filter(|cache| cache.revision() > 0 && !is_replaced(&cache.resource))
     }

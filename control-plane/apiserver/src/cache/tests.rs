@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use serde_json::json;
 use skiff_store_api::Store;
 use skiff_store_api::StoreExt;
@@ -112,4 +113,67 @@ async fn history_that_is_gone_is_said_to_be_gone() {
     subject.cache().objects("").await.unwrap();
     let error = subject.cache().watch(first).next().await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (410, "Expired"));
+}
+
+#[tokio::test]
+async fn a_watch_on_one_name_sleeps_through_other_changes() {
+    let subject = subject();
+    let (start, cache) = (subject.put("mine", 0, 1).await, subject.cache());
+    cache.wait_for_revision(start).await.unwrap();
+    let mut watcher = IndexedWatcher::new(cache.clone(), start, Some((0, "mine")));
+    assert!(watcher.next().now_or_never().is_none());
+    let other = subject.put("other", 0, 1).await;
+    cache.wait_for_revision(other).await.unwrap();
+    assert!(watcher.next().now_or_never().is_none());
+
+    let mine = subject.put("mine", start, 2).await;
+    let batch = watcher.next().await.unwrap();
+    assert_eq!(batch.changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [mine]);
+
+    assert!(watcher.next().now_or_never().is_none());
+    let other = subject.put("other", other, 2).await;
+    cache.wait_for_revision(other).await.unwrap();
+    watcher.request_progress();
+    let bookmark = watcher.next().await.unwrap();
+    assert_eq!((bookmark.changes.len(), bookmark.revision), (0, other));
+
+    let mut second = IndexedWatcher::new(cache.clone(), other, Some((0, "second")));
+    assert!(watcher.next().now_or_never().is_none() && second.next().now_or_never().is_none());
+    drop(second);
+    assert_eq!(cache.state.lock().triggers.count(), 1);
+    subject.caches.forget(&cache.resource);
+    assert_eq!(watcher.next().await.unwrap_err().code(), 410);
+}
+
+#[tokio::test]
+async fn pods_are_indexed_by_their_node() {
+    let subject = subject();
+    let put = async |name: &str, node: &str, at: i64| {
+        let pod = json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"nodeName": node, "containers": []}});
+        match subject.storage.put("pods", &format!("a/{name}"), at, pod.to_string().into(), 0).await {
+            Ok(Outcome::Done(revision)) => revision,
+            other => panic!("{other:?}"),
+        }
+    };
+    let (bound, pending) = (put("q", "n1", 0).await, put("p", "", 0).await);
+    let cache = subject.caches.of(Registry::builtin().get("", "v1", "pods").unwrap()).unwrap();
+    let names = |node: &str| cache.on_node(node).iter().map(|pod| pod.name()).collect::<String>();
+    cache.wait_for_revision(pending).await.unwrap();
+    assert_eq!([names("n1"), names("")], ["q", ""]);
+    cache.wait_for_revision(put("p", "n1", pending).await).await.unwrap();
+    assert_eq!(names("n1"), "pq");
+    cache.wait_for_revision(put("q", "n2", bound).await).await.unwrap();
+    assert_eq!([names("n1"), names("n2")], ["p", "q"]);
+}
+
+#[tokio::test]
+async fn a_protobuf_event_is_encoded_once_until_it_is_evicted() {
+    let subject = subject();
+    let cache = subject.cache();
+    let object = Stored::new(&cache.resource, json!({"metadata": {"name": "a"}}), 1).unwrap();
+    let event = |revision: i64, kind: &'static str, byte: u8| {
+        cache.protobuf_event(revision, kind, &object, || Ok(vec![byte; 200 << 10])).unwrap()[0]
+    };
+    assert_eq!([event(1, "ADDED", 1), event(1, "ADDED", 2), event(1, "DELETED", 3)], [1, 1, 3]);
+    assert_eq!([event(2, "ADDED", 4), event(1, "ADDED", 5)], [4, 5]);
 }

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Change;
+use super::indexed_watcher::Triggers;
+use super::node_index::NodeIndex;
 use crate::storage::Stored;
 
 /// Limits on the event history, in events and in bytes.
@@ -36,15 +38,23 @@ pub(super) struct State {
     bytes: usize,
     /// The keys of unreadable objects, which are not in `objects`.
     pub(super) unreadable: BTreeSet<String>,
+    pub(super) by_node: NodeIndex,
+    pub(super) triggers: Triggers,
 }
 
 impl State {
     /// Replaces the contents with a list at a revision.
     pub(super) fn fill(&mut self, objects: BTreeMap<String, Arc<Stored>>, revision: i64) {
+        self.wake_parked();
         *self = State { revision, oldest: revision, ..State::default() };
         for (key, object) in objects {
             self.set(key, Some(object));
         }
+    }
+
+    /// Wakes every parked watcher, when changes may be missed from here on.
+    pub(super) fn wake_parked(&mut self) {
+        self.triggers.fire_all(self.revision);
     }
 
     /// Inserts, replaces or removes an object.

@@ -261,12 +261,38 @@ impl Engine {
 }
 
 impl Engine {
+    /// The items of the one node that a query selects, if they fit its first page. From storage, every kubelet's list
+    /// would read all pods.
+    async fn list_on_node(
+        &self,
+        resource: &Resource,
+        query: &ListQuery,
+    ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
+        let Some(node) = query.selector.node(resource).filter(|_| query.after.is_empty()) else {
+            return Ok(None);
+        };
+        let Some(cache) = self.caches.filled(resource) else { return Ok(None) };
+        let revision = match query.version {
+            ResourceVersionMatch::Exact(_) => return Ok(None),
+            ResourceVersionMatch::Any => 1,
+            ResourceVersionMatch::NotOlderThan(revision) => revision,
+            ResourceVersionMatch::Newest => self.storage.revision().await?,
+        };
+        Ok(cache.on_node_since(revision, node).await.filter(|(objects, _)| {
+            let bytes: usize = objects.iter().map(|object| object.bytes()).sum();
+            query.limit == 0 || (objects.len() < query.limit && bytes < RESPONSES.size() / PAGE_DIVISOR)
+        }))
+    }
+
     /// The unfiltered items from the watch cache, if it can serve the query.
     async fn list_from_cache(
         &self,
         resource: &Arc<Resource>,
         query: &ListQuery,
     ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
+        if let Some(listed) = self.list_on_node(resource, query).await? {
+            return Ok(Some(listed));
+        }
         if query.limit > 0 || !query.after.is_empty() {
             return Ok(None);
         }

@@ -72,6 +72,13 @@ impl Encoder {
         whole && same
     }
 
+    /// Whether whole objects are sent in protobuf, which is the same for every client.
+    pub(super) fn is_whole_protobuf(&self) -> bool {
+        self.answer.media == Media::Protobuf
+            && self.answer.form == Representation::Whole
+            && self.target.part.is_none()
+    }
+
     pub(super) fn value(&self, stored: &Stored) -> Result<Value> {
         Ok(self.target.view_owned(served(self.resource(), stored.value()?)))
     }

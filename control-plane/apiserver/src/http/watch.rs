@@ -23,7 +23,7 @@ use super::encode::Encoder;
 use super::path::Parameters;
 use super::response::error_response;
 use crate::budget::{EVENTS, Flow, UNMETERED};
-use crate::cache::{CacheWatcher, Change};
+use crate::cache::{Change, IndexedWatcher};
 use crate::engine::{ListQuery, ResourceVersionMatch, parse_version};
 use crate::error::{Error, Result};
 use crate::offload;
@@ -121,11 +121,12 @@ pub(super) async fn answer(
     drop(offload::take_held());
     let now = Instant::now();
     let content_type = encoder.answer.content_type(true);
+    let watcher = IndexedWatcher::new(cache, after, wanted.selector.indexed_term(&resource));
     let watch = Watch {
         encoder,
         flow: offload::flow().unwrap_or_default(),
         selector: wanted.selector,
-        watcher: cache.watch(after),
+        watcher,
         waiting,
         last_sent: after,
         bookmark: wanted.bookmarks.then(|| now + BOOKMARK_INTERVAL),
@@ -154,7 +155,7 @@ struct Watch {
     encoder: Encoder,
     flow: Flow,
     selector: Selector,
-    watcher: CacheWatcher,
+    watcher: IndexedWatcher,
     waiting: VecDeque<Frame>,
     /// The last revision sent to the client.
     last_sent: i64,
@@ -273,12 +274,19 @@ impl Watch {
             }
         };
         let (size, first) = (object.json().len(), self.first);
+        let is_shared = matches!(frame, Frame::Changed(_)) && self.encoder.is_whole_protobuf();
+        let shared = is_shared.then(|| object.clone());
         let encode = move |encoder: &Encoder| match object.revision == revision {
             true => encoder.event(kind, &object, first),
             false => encoder.event(kind, &object.at(revision)?, first),
         };
         if size <= UNMETERED {
-            return Ok(Some(encode(&self.encoder)?.into()));
+            return Ok(Some(match shared {
+                Some(object) => {
+                    self.watcher.cache().protobuf_event(revision, kind, &object, || encode(&self.encoder))?
+                }
+                None => encode(&self.encoder)?.into(),
+            }));
         }
         let (share, encoder) = (EVENTS.acquire(self.flow, size).await?, self.encoder.clone());
         let text = offload::compute(move || encode(&encoder)).await??;

@@ -58,8 +58,22 @@ impl FieldSelector {
     }
 
     pub(super) fn name(&self) -> Option<&str> {
-        self.0.iter().find(|term| term.field == NAME && term.equal).map(|term| term.value.as_str())
+        self.required(NAME)
     }
+
+    pub(super) fn required(&self, field: usize) -> Option<&str> {
+        self.0.iter().find(|term| term.field == field && term.equal).map(|term| term.value.as_str())
+    }
+
+    pub(super) fn indexed_term(&self, resource: &Resource) -> Option<(usize, &str)> {
+        let mut indexed = [NAME].into_iter().chain(node_name_field(resource));
+        indexed.find_map(|field| Some((field, self.required(field)?)))
+    }
+}
+
+/// The index of `spec.nodeName` among a resource's selectable fields.
+pub(crate) fn node_name_field(resource: &Resource) -> Option<usize> {
+    index_of("spec.nodeName", resource)
 }
 
 /// Name and namespace come first, as [`crate::storage::Stored`] has them.

@@ -5,6 +5,7 @@
 mod fields;
 
 pub use fields::FieldSelector;
+pub(crate) use fields::node_name_field;
 
 use crate::error::Result;
 pub use crate::labels::LabelSelector;
@@ -51,5 +52,15 @@ impl Selector {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.fields.name()
+    }
+
+    /// The node that the field selector requires, if any.
+    pub(crate) fn node(&self, resource: &Resource) -> Option<&str> {
+        self.fields.required(node_name_field(resource)?).filter(|node| !node.is_empty())
+    }
+
+    /// The required name or else node, with the index of its field.
+    pub(crate) fn indexed_term(&self, resource: &Resource) -> Option<(usize, &str)> {
+        self.fields.indexed_term(resource)
     }
 }
