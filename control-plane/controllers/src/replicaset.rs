@@ -20,6 +20,8 @@ use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
 use crate::util::{count, nonzero};
 
 const REPLICA_FAILURE: &str = "ReplicaFailure";
+/// A larger set may be a typing error, and grows at the rate limit of one object.
+const MAX_UNTHROTTLED_REPLICAS: usize = 10_000;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let pods: Lister<Pod> = context.lister()?;
@@ -142,9 +144,12 @@ impl<K: Replicated> ReplicaSetController<K> {
         let (spec, control) = (set.spec(), PodControl::new(context, &self.pods, set));
         if active.len() < spec.replicas {
             let pod = pod_from_template(spec.template.unwrap_or(&PodTemplateSpec::default()), set);
-            return control
-                .create((spec.replicas - active.len()).min(BURST_REPLICAS), &|_| pod.clone())
-                .await;
+            let missing = (spec.replicas - active.len()).min(BURST_REPLICAS);
+            control.create(missing, &|_| pod.clone()).await?;
+            if spec.replicas <= MAX_UNTHROTTLED_REPLICAS {
+                context.report_growth(active.len(), missing);
+            }
+            return Ok(());
         }
         control.delete(&self.pods_to_delete(set, active, active.len() - spec.replicas)).await
     }

@@ -43,6 +43,12 @@ impl ReconcileContext {
         self.writes.into_inner()
     }
 
+    /// Reports that the object had `before` dependents, and that this reconcile created more. Those beyond the most that
+    /// it has had count only against the controller's rate limit, not against the object's default one.
+    pub fn report_growth(&self, before: usize, created: usize) {
+        self.writes.lock().growth = before..before.saturating_add(created);
+    }
+
     /// The client, for live reads and for writes that no lister has to see.
     pub fn client(&self) -> &Arc<dyn Loopback> {
         &self.client

@@ -3,9 +3,12 @@
 //!
 //! Upstream: the client's QPS limit and the rate-limited workqueue. Here a reconcile is never blocked halfway: its
 //! writes are charged when it ends, and the next one waits for the debt. So a large object holds no worker.
+//!
+//! Growth is progress, and by default is not charged to its object. Replacing dependents that failed or were deleted is.
 
 use std::collections::{HashMap, HashSet};
 use std::num::NonZeroU32;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -67,6 +70,8 @@ pub(super) struct Writes {
     pub(super) attempts: u32,
     /// The revisions of those that succeeded.
     pub(super) revisions: HashSet<i64>,
+    /// From how many dependents to how many they took the object.
+    pub(super) growth: Range<usize>,
 }
 
 /// Decides when a controller may reconcile, and which changes requeue a key.
@@ -75,6 +80,8 @@ pub(super) struct Pacing {
     per_object: Rate,
     controller: Bucket,
     objects: HashMap<ObjectKey, Bucket>,
+    /// The most dependents that each of `objects` has had; `None` under a user's limit, which counts every write.
+    peaks: Option<HashMap<ObjectKey, usize>>,
     pruned: Instant,
     /// The revisions of the changes that came for keys while they are reconciled.
     running: HashMap<ObjectKey, HashSet<i64>>,
@@ -89,6 +96,7 @@ impl Pacing {
             per_object: limit.or(PER_OBJECT),
             controller: Bucket(now),
             objects: HashMap::new(),
+            peaks: (limit == RateLimit::default()).then(HashMap::new),
             pruned: now,
             running: HashMap::new(),
             failed: HashMap::new(),
@@ -122,19 +130,28 @@ impl Pacing {
         self.running.get_mut(key).map(|seen| seen.insert(revision)).is_none()
     }
 
+    /// By how much growth exceeds the object's peak, which it raises.
+    fn progress(&mut self, key: &ObjectKey, growth: &Range<usize>) -> u32 {
+        let Some(peaks) = self.peaks.as_mut().filter(|_| growth.start < growth.end) else { return 0 };
+        let peak = peaks.entry(key.clone()).or_default();
+        let progress = growth.end.saturating_sub(growth.start.max(*peak));
+        *peak = growth.end.max(*peak);
+        u32::try_from(progress).unwrap_or(u32::MAX)
+    }
+
     /// Ends the reconcile of a key; returns whether a change during it queues the key again.
     pub(super) fn finish(&mut self, key: &ObjectKey, writes: Writes, failed: bool, now: Instant) -> bool {
         if now.duration_since(self.pruned) >= PRUNE_PERIOD {
             self.objects.retain(|_, bucket| bucket.0 > now);
+            if let Some(peaks) = &mut self.peaks {
+                peaks.retain(|key, _| self.objects.contains_key(key));
+            }
             self.pruned = now;
         }
         if writes.attempts > 0 {
             self.controller.charge(&self.per_controller, writes.attempts, now);
-            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(
-                &self.per_object,
-                writes.attempts,
-                now,
-            );
+            let charged = writes.attempts.saturating_sub(self.progress(key, &writes.growth));
+            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(&self.per_object, charged, now);
         }
         let seen = self.running.remove(key).unwrap_or_default();
         if !failed {
@@ -152,7 +169,22 @@ mod tests {
     use super::*;
 
     fn writes(attempts: u32, revisions: &[i64]) -> Writes {
-        Writes { attempts, revisions: revisions.iter().copied().collect() }
+        Writes { attempts, revisions: revisions.iter().copied().collect(), ..Writes::default() }
+    }
+
+    #[test]
+    fn growth_is_not_throttled_but_replacement_is() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        let is_throttled = |limit: RateLimit, surviving: usize| {
+            let mut pacing = Pacing::new(limit, now);
+            for before in (0..6).map(|round| round * surviving) {
+                pacing.finish(&key, Writes { growth: before..before + 500, ..writes(501, &[]) }, false, now);
+            }
+            pacing.start(&key, now).is_err()
+        };
+        assert!(!is_throttled(RateLimit::default(), 500));
+        assert!(is_throttled(RateLimit::default(), 0));
+        assert!(is_throttled(RateLimit { qps: NonZeroU32::new(20), burst: None }, 500));
     }
 
     #[test]
