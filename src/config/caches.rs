@@ -23,7 +23,9 @@ impl CacheSizes {
     /// with the machine, down to a quarter.
     pub(crate) fn embedded(memory_bytes: u64) -> CacheSizes {
         let unit = (memory_bytes >> 9).clamp(1 << 20, 4 << 20) as usize;
-        CacheSizes { memtables: 8 * unit, block_cache: 4 * unit, raft_log: unit, watch_history: unit }
+        // Any load fills the memtables, while the block cache fills only as the database grows.
+        let memtables = (8 * unit).min(16 << 20);
+        CacheSizes { memtables, block_cache: 4 * unit, raft_log: unit, watch_history: unit }
     }
 }
 
@@ -49,6 +51,6 @@ mod tests {
             let sizes = CacheSizes::embedded(memory_bytes);
             (sizes.memtables + sizes.block_cache + sizes.raft_log + sizes.watch_history) >> 20
         };
-        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 56, 56]);
+        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 40, 40]);
     }
 }
