@@ -137,15 +137,19 @@ bench-overload: build runtime ## Measures /livez, a lease and the leader during 
 bench-nested: build runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
 	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
 
-bench-cluster: build runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-cluster: $(if $(BINARY),deps,build) runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
+	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
+
+.PHONY: bench-scale
+bench-scale: $(if $(BINARY),deps,build) runtime ## Measures three servers under 100, 1,000 and 5,000 fake nodes.
+	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
 
 bench-failover: $(if $(BINARY),deps,build) runtime ## Measures the outage after each failure of one of three servers.
 	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
 	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ --binary "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
 
-bench-churn: build runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-churn: $(if $(BINARY),deps,build) runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
+	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
 
 verify: deps-test ## Checks format, lints and docs; changes nothing.
 	scripts/ruff.sh

@@ -22,7 +22,7 @@ skiff bench cluster --kubeconfig FILE [--context NAME] [flags]
       --cert client-admin.crt --key client-admin.key [flags]";
 
 const DETAILS: &str = "\
-Creates fake nodes, which only send heartbeats, and pods bound to them; patches, gets, lists
+Creates fake nodes, which send heartbeats, and pods bound to them; patches, gets, lists
 and watches those; then creates pending pods and a Deployment, and waits until their pods
 are bound. No container runs, unless --image is set. It needs cluster-admin.
 
@@ -54,6 +54,15 @@ pub(super) struct ClusterArgs {
     /// Concurrent clients
     #[arg(long, value_name = "N", default_value = "50", value_parser = count::<usize>)]
     clients: usize,
+    /// Each fake node also watches its pods and its Node, as a kubelet does; spread over all --endpoints
+    #[arg(long)]
+    node_watches: bool,
+    /// Also measure a status update of each of --pods
+    #[arg(long)]
+    status_updates: bool,
+    /// Send pods and receive responses in protobuf; patches and watch events stay JSON
+    #[arg(long)]
+    protobuf: bool,
     /// Also measure pod start on the real nodes, with this image
     #[arg(long)]
     image: Option<String>,
@@ -101,6 +110,9 @@ fn options(args: &ClusterArgs) -> Result<Options, Exit> {
     options.replicas = args.replicas.unwrap_or(pending);
     options.image = non_empty(&args.image).map(str::to_owned);
     (options.starts, options.timeout) = (args.starts, args.timeout);
+    options.node_watches = args.node_watches;
+    options.status_updates = args.status_updates;
+    options.protobuf = args.protobuf;
     if nodes == 0 && (pods > 0 || pending > 0 || options.replicas > 0) {
         return Err(Exit::Usage("--nodes must be at least 1 if there are pods".to_owned()));
     }

@@ -96,9 +96,12 @@ pub(super) struct LoadArgs {
     /// Endpoints to watch, if they differ from --endpoints
     #[arg(long, value_name = "LIST")]
     watch_endpoints: Option<String>,
-    /// Prefix of all keys. They are left behind; remove them with etcdctl del --prefix bench/
+    /// Prefix of all keys. They are left behind, unless --cleanup is set
     #[arg(long, default_value = "bench/")]
     prefix: String,
+    /// Afterwards, delete the keys that this run and earlier ones wrote below --prefix; keys with other names stay
+    #[arg(long)]
+    cleanup: bool,
     /// For the nodes workload: number of nodes, each with 30 pods and, without --rate, one write every 5 s
     #[arg(long, value_name = "N", default_value = "5000", value_parser = count::<u64>)]
     nodes: u64,
@@ -132,8 +135,31 @@ pub(super) fn command() -> Command {
 pub(super) fn run(workload: Workload, args: &LoadArgs) -> Result<(), Exit> {
     let access = Arc::new(args.client.access()?);
     let plans = plans(workload, args, &access)?;
-    let report = args.run.runtime()?.block_on(measure(&access, &plans))?;
-    args.run.write_json(&report)?;
+    let runtime = args.run.runtime()?;
+    // Before the run, which a signal may end.
+    if !args.cleanup && workload != Workload::Lease {
+        eprintln!(
+            "{COMMAND}: keys written below {:?} stay in the store; --cleanup deletes them",
+            args.prefix
+        );
+    }
+    let measured = runtime.block_on(measure(&access, &plans)).and_then(|report| print(args, &report));
+    let cleaned = if args.cleanup { runtime.block_on(clean_up(&access, &args.prefix)) } else { Ok(()) };
+    if let (Err(_), Err(error)) = (&measured, &cleaned) {
+        eprintln!("{COMMAND}: {error}");
+    }
+    measured.and(cleaned.map_err(Exit::Failed))
+}
+
+async fn clean_up(access: &Arc<Access>, prefix: &str) -> Result<(), String> {
+    let done = skiff_benches::load::clean_up(access, prefix).await;
+    let done = done.map_err(|error| format!("cleanup failed, keys may be left below {prefix:?}: {error}"))?;
+    eprintln!("{COMMAND}: deleted {} keys below {prefix:?}, left {}", done.deleted, done.left);
+    Ok(())
+}
+
+fn print(args: &LoadArgs, report: &Report) -> Result<(), Exit> {
+    args.run.write_json(report)?;
     if let Some(path) = non_empty(&args.html) {
         write_file(path, &report.html()?)?;
     }

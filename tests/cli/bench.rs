@@ -251,3 +251,22 @@ fn a_comparison_has_figures_for_every_row() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cleanup_deletes_the_keys_of_every_workload_and_no_others() {
+    let scratch = Scratch::new("bench-cleanup");
+    let (member, endpoints) = single(&scratch).await;
+    let stderr = |flags: &[&str]| {
+        let output = bench(&[flags, &[endpoints.as_str(), "--total=5", "--keys=600"]].concat());
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    stderr(&["create", "--prefix=bench/keys/theirs/"]);
+    stderr(&["nodes", "--nodes=1", "--rate=100"]);
+    for workload in ["get", "update"] {
+        assert!(stderr(&[workload]).contains("stay in the store"));
+    }
+    let said = stderr(&["create", "--cleanup"]);
+    assert!(said.ends_with("left 5\n"), "{said}");
+    assert_eq!((keys(&member, "bench/").await, keys(&member, "bench/keys/theirs/").await), (5, 5));
+}

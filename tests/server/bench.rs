@@ -95,6 +95,12 @@ fn a_cluster_is_measured_by_its_kubeconfig() {
     reports_every_operation(host, &String::from_utf8_lossy(&output.stdout));
     pods_kept_to_their_nodes(host, list["metadata"]["resourceVersion"].as_str().expect("its version"), 35);
 
+    let flags = "--pods=6 --pending=2 --node-watches --status-updates --protobuf";
+    let output = bench(host, flags).output().expect("skiff runs");
+    assert!(output.status.success(), "{output:?}");
+    let table = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(table.contains("seen by their nodes 10.0 pods") && table.contains(" status 6 0 "), "{table}");
+
     // The last step fails: replicas is an int32.
     let failed = failure(
         host,

@@ -11,6 +11,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use skiff_schema::{Schemas, protobuf};
 use tokio::time::{sleep, timeout};
 
 use super::{Error, Target};
@@ -21,6 +22,10 @@ pub(super) const STREAMS: usize = 80;
 /// The largest response that is decoded, and the largest watch event.
 const MAX_BODY: usize = 64 << 20;
 
+const JSON: &str = "application/json";
+const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+const PROTOBUF_MAGIC: &[u8] = b"k8s\0";
+
 /// The connections, which are used in turn.
 pub(super) struct Api {
     connections: Vec<SendRequest<Bytes>>,
@@ -28,6 +33,7 @@ pub(super) struct Api {
     authorization: Option<HeaderValue>,
     timeout: Duration,
     next: AtomicUsize,
+    protobuf: bool,
 }
 
 /// A `Status`, as far as errors need it.
@@ -35,6 +41,15 @@ pub(super) struct Api {
 pub(super) struct Status {
     pub(super) code: Option<u16>,
     pub(super) message: Option<String>,
+}
+
+impl Status {
+    fn decode(body: &[u8]) -> Option<Status> {
+        match body.starts_with(PROTOBUF_MAGIC) {
+            true => serde_json::from_value(protobuf::decode(body, Schemas::builtin(), None).ok()?).ok(),
+            false => serde_json::from_slice(body).ok(),
+        }
+    }
 }
 
 impl Api {
@@ -49,7 +64,19 @@ impl Api {
             connections.push(timeout(access.connect_timeout, dial(access, address)).await.map_err(late)??);
         }
         let (url, authorization) = (format!("{address}{}", target.path_prefix), target.authorization.clone());
-        Ok(Api { connections, url, authorization, timeout: limit, next: AtomicUsize::new(0) })
+        Ok(Api {
+            connections,
+            url,
+            authorization,
+            timeout: limit,
+            next: AtomicUsize::new(0),
+            protobuf: false,
+        })
+    }
+
+    /// Chooses protobuf for new pods, and for the responses that are not decoded.
+    pub(super) fn with_protobuf(self, protobuf: bool) -> Api {
+        Api { protobuf, ..self }
     }
 
     pub(super) fn url(&self) -> &str {
@@ -59,6 +86,16 @@ impl Api {
     /// Creates an object. Like `patch` and `get`, it returns the length of the response, which it does not decode.
     pub(super) async fn create(&self, collection: &str, object: Value) -> Result<usize, Error> {
         self.call(Method::POST, collection, object.to_string().into()).await
+    }
+
+    pub(super) async fn create_pod(&self, collection: &str, pod: Value) -> Result<usize, Error> {
+        if !self.protobuf {
+            return self.create(collection, pod).await;
+        }
+        let body =
+            Schemas::builtin().get("", "v1", "Pod").and_then(|schema| protobuf::encode(&pod, schema).ok());
+        let body = body.ok_or(Failure::Odd("failed to encode a pod in protobuf"))?;
+        self.call(Method::POST, collection, body.into()).await
     }
 
     /// Applies a JSON merge patch.
@@ -89,19 +126,21 @@ impl Api {
         path: &str,
         body: Bytes,
     ) -> Result<T, Error> {
-        let text = async { whole(self.request(&method, path, body).await?).await };
+        let text = async { whole(self.request(&method, path, body, JSON).await?).await };
         Ok(serde_json::from_slice(&self.in_time(&method, path, text).await?)?)
     }
 
     /// Starts a watch; `path` has the whole query.
     pub(super) async fn watch(&self, path: &str) -> Result<Events, Error> {
-        let body = self.in_time(&Method::GET, path, self.request(&Method::GET, path, Bytes::new())).await?;
+        let body =
+            self.in_time(&Method::GET, path, self.request(&Method::GET, path, Bytes::new(), JSON)).await?;
         Ok(Events { body, read: Vec::new(), done: 0 })
     }
 
     async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<usize, Error> {
         let length = async {
-            let mut body = self.request(&method, path, body).await?;
+            let accept = if self.protobuf { PROTOBUF } else { JSON };
+            let mut body = self.request(&method, path, body, accept).await?;
             let mut length = 0;
             while let Some(data) = received(&mut body).await? {
                 length += data.len();
@@ -123,13 +162,19 @@ impl Api {
 
     /// The body of a successful response. A request that API Priority and Fairness rejects is retried after its
     /// `Retry-After`, until the caller's timeout.
-    async fn request(&self, method: &Method, path: &str, body: Bytes) -> Result<RecvStream, Error> {
+    async fn request(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Bytes,
+        accept: &'static str,
+    ) -> Result<RecvStream, Error> {
         loop {
-            let (head, response) = self.send(method, path, body.clone()).await?.into_parts();
+            let (head, response) = self.send(method, path, body.clone(), accept).await?.into_parts();
             if head.status.is_success() {
                 return Ok(response);
             }
-            let status: Status = serde_json::from_slice(&whole(response).await?).unwrap_or_default();
+            let status = Status::decode(&whole(response).await?).unwrap_or_default();
             let retry_after =
                 head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse::<u16>().ok());
             match retry_after.filter(|_| head.status == StatusCode::TOO_MANY_REQUESTS) {
@@ -142,15 +187,27 @@ impl Api {
         }
     }
 
-    async fn send(&self, method: &Method, path: &str, body: Bytes) -> Result<Response<RecvStream>, Error> {
+    async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Bytes,
+        accept: &'static str,
+    ) -> Result<Response<RecvStream>, Error> {
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let mut sender = self.connections[turn % self.connections.len()].clone();
-        let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let kind = if method == Method::PATCH {
+            "application/merge-patch+json"
+        } else if body.starts_with(PROTOBUF_MAGIC) {
+            PROTOBUF
+        } else {
+            JSON
+        };
         let mut head = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url))
             .header(CONTENT_TYPE, HeaderValue::from_static(kind))
-            .header(ACCEPT, HeaderValue::from_static("application/json"))
+            .header(ACCEPT, HeaderValue::from_static(accept))
             .header(USER_AGENT, HeaderValue::from_static("skiff-bench"));
         if let Some(authorization) = &self.authorization {
             head = head.header(AUTHORIZATION, authorization);

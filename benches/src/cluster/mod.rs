@@ -1,6 +1,6 @@
 //! Measures any Kubernetes cluster, with as many fake nodes and pods as wanted.
 //!
-//! The nodes only send heartbeats, and nothing runs their pods: what is measured is the control plane. Only pod start
+//! The nodes send heartbeats and may hold watches, but nothing runs their pods: the control plane is measured. Only pod start
 //! uses real nodes. Upstream: kubemark and clusterloader2.
 //!
 //! * `run`: the order of the steps, which are `start`, `nodes`, `requests`, `watch` and `scheduling`; then `cleanup`.
@@ -10,6 +10,7 @@
 mod api;
 mod cleanup;
 mod error;
+mod node_watches;
 mod nodes;
 mod objects;
 mod requests;
@@ -65,13 +66,29 @@ pub struct Options {
     pub pids: BTreeSet<u32>,
     /// The limit for a request, and for a step that makes no progress.
     pub timeout: Duration,
+    /// Whether pods are sent, and timed responses received, in protobuf. Patches and watch events stay JSON.
+    pub protobuf: bool,
+    /// Whether each bound pod's status is updated once.
+    pub status_updates: bool,
+    /// Whether each fake node watches its pods and its Node.
+    pub node_watches: bool,
 }
 
 impl Options {
     /// No Deployment and no pod start.
     pub fn new(size: Size) -> Options {
         let pids = size.pid.into_iter().collect();
-        Options { size, replicas: 0, image: None, starts: 0, pids, timeout: Duration::from_secs(120) }
+        Options {
+            size,
+            replicas: 0,
+            image: None,
+            starts: 0,
+            pids,
+            timeout: Duration::from_secs(120),
+            protobuf: false,
+            status_updates: false,
+            node_watches: false,
+        }
     }
 }
 
@@ -116,7 +133,7 @@ pub async fn measure(
     stop: impl Future<Output = ()>,
 ) -> Result<Results, Error> {
     let (begun, idle) = (Instant::now(), run::resident_mib(options)?);
-    let api = Api::open(target, options.size.clients, options.timeout).await?;
+    let api = Api::open(target, options.size.clients, options.timeout).await?.with_protobuf(options.protobuf);
     let mut results = Results::new(api.url(), options.size.clients);
     if let Some(mib) = idle {
         results.note_memory("memory at the beginning", Duration::ZERO, mib);

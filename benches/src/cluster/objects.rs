@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 const FAKE_NODE: &str = "skiff.bench/fake-node";
 /// The pods that a fake node has room for, unless the run needs more.
 const PODS_PER_NODE: usize = 250;
+const IMAGE: &str = "registry.example.com/team/app:v1.2.3";
 
 pub(super) const NAMESPACES: &str = "/api/v1/namespaces";
 pub(super) const NODES: &str = "/api/v1/nodes";
@@ -125,7 +126,7 @@ impl Scope {
             "nodeSelector": { FAKE_NODE: self.namespace },
             "tolerations": [self.taint()],
             "containers": [{
-                "name": "app", "image": "registry.example.com/team/app:v1.2.3", "args": ["serve", "--port=8080"],
+                "name": "app", "image": IMAGE, "args": ["serve", "--port=8080"],
                 "ports": [{ "name": "http", "containerPort": 8080 }],
                 "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
                 "resources": { "requests": { "cpu": "100m", "memory": "128Mi" }, "limits": { "memory": "256Mi" } },
@@ -162,4 +163,18 @@ pub(super) fn real_pod(name: &str, image: &str) -> Value {
         "metadata": { "name": name, "labels": { "kind": "real" } },
         "spec": { "terminationGracePeriodSeconds": 1, "containers": [container] },
     })
+}
+
+/// The patch that reports a fake node's pod as running. It has no IP, so no traffic is ever sent to it.
+pub(super) fn running_status() -> Value {
+    let now = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+    let conditions = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"]
+        .map(|kind| json!({ "type": kind, "status": "True", "lastTransitionTime": now }));
+    json!({ "status": {
+        "phase": "Running", "startTime": now, "conditions": conditions,
+        "containerStatuses": [{
+            "name": "app", "image": IMAGE, "imageID": IMAGE, "ready": true, "started": true, "restartCount": 0,
+            "state": { "running": { "startedAt": now } },
+        }],
+    } })
 }

@@ -5,6 +5,7 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::Error;
+use super::objects::running_status;
 use super::run::Run;
 use crate::gauge::mebibytes;
 use crate::load::Series;
@@ -20,7 +21,7 @@ impl Run<'_> {
     pub(super) async fn create_pods(&mut self) -> Result<(), Error> {
         let (size, path) = (&self.options.size, self.scope.pods());
         let pod = |number| self.scope.pod(PLACED, number, Some(number % size.nodes.max(1)));
-        let series = self.each(size.pods, |number| self.api.create(&path, pod(number))).await?;
+        let series = self.each(size.pods, |number| self.api.create_pod(&path, pod(number))).await?;
         self.results.note_rate(format!("{} pods made", size.pods), &series, "/s");
         self.results.add("create", &series);
         Ok(())
@@ -34,6 +35,17 @@ impl Run<'_> {
         };
         let series = this.each(this.options.size.pods, patch).await?;
         self.results.add("patch", &series);
+        Ok(())
+    }
+
+    /// Reports each pod as running, with a patch of its status as a kubelet does.
+    pub(super) async fn update_statuses(&mut self) -> Result<(), Error> {
+        let this = &*self;
+        let update = |number| async move {
+            this.api.patch(&format!("{}/status", this.placed_pod(number)), running_status()).await
+        };
+        let series = this.each(this.options.size.pods, update).await?;
+        self.results.add("status", &series);
         Ok(())
     }
 

@@ -40,7 +40,7 @@ pub struct Results {
     pub server: String,
     /// Concurrent clients.
     pub clients: usize,
-    /// Rates and latencies of the operations that ran: `start`, `create`, `patch`, `get`, `list`, `list rv=0`,
+    /// Rates and latencies of the operations that ran: `start`, `create`, `patch`, `status`, `get`, `list`, `list rv=0`,
     /// `list 500`, `event`, `schedule` and `replica`.
     pub operations: Vec<Figures>,
     /// The summary's memory in MiB, by second.

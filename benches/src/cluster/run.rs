@@ -33,11 +33,15 @@ impl Run<'_> {
         }
         progress("creating nodes");
         self.create_nodes().await.map_err(Error::during("nodes"))?;
+        let node_watches = self.start_node_watches().await.map_err(Error::during("node watches"))?;
         progress("creating pods");
         self.create_pods().await.map_err(Error::during("pods"))?;
         self.memory("memory with all pods")?;
         progress("patching and getting");
         self.patch_pods().await.map_err(Error::during("patches"))?;
+        if self.options.status_updates {
+            self.update_statuses().await.map_err(Error::during("status updates"))?;
+        }
         self.get_pods().await.map_err(Error::during("gets"))?;
         progress("listing");
         self.list_pods().await.map_err(Error::during("lists"))?;
@@ -48,7 +52,11 @@ impl Run<'_> {
         progress("scheduling");
         self.schedule().await.map_err(Error::during("scheduling"))?;
         self.deploy().await.map_err(Error::during("Deployment"))?;
-        self.memory("memory at the end")
+        self.memory("memory at the end")?;
+        if let Some(watches) = node_watches {
+            self.finish_node_watches(watches).await.map_err(Error::during("node watches"))?;
+        }
+        Ok(())
     }
 
     /// Pods need the account that a controller gives every namespace, a moment later.

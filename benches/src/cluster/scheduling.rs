@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::Error;
 use super::run::Run;
-use super::watch::PodWatch;
+use super::watch::RetryWatcher;
 use crate::load::Series;
 
 /// The labels and name prefixes of the two kinds of pods.
@@ -25,7 +25,7 @@ impl Run<'_> {
         let (begun, sent) = (Instant::now(), Mutex::new(Vec::new()));
         let create = |number| {
             sent.lock().push((format!("{PENDING}-{number}"), Instant::now()));
-            self.api.create(&path, self.scope.pod(PENDING, number, None))
+            self.api.create_pod(&path, self.scope.pod(PENDING, number, None))
         };
         let (_, bound) = tokio::try_join!(self.each(count, create), self.bound(watch, count))?;
         let mut series = Series::default();
@@ -56,12 +56,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn watch_bound(&self, kind: &str) -> Result<PodWatch, Error> {
+    async fn watch_bound(&self, kind: &str) -> Result<RetryWatcher, Error> {
         self.watch_pods(&format!("labelSelector=kind%3D{kind}&fieldSelector=spec.nodeName%21%3D")).await
     }
 
     /// Waits until so many pods are bound; returns when each was first seen so, by its name.
-    async fn bound(&self, mut watch: PodWatch, count: usize) -> Result<HashMap<String, Instant>, Error> {
+    async fn bound(&self, mut watch: RetryWatcher, count: usize) -> Result<HashMap<String, Instant>, Error> {
         let (mut bound, limit) = (HashMap::new(), self.options.timeout);
         let mut progressed = Instant::now();
         while bound.len() < count {

@@ -1,5 +1,6 @@
 //! Watches on the run's pods: the delay of events, and waiting for pods.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -27,8 +28,8 @@ struct WatchEvent<T> {
 }
 
 /// A watch that resumes where the server ends it, as a reflector does.
-pub(super) struct PodWatch {
-    api: Api,
+pub(super) struct RetryWatcher {
+    api: Arc<Api>,
     path: String,
     resource_version: String,
     events: Events,
@@ -36,8 +37,18 @@ pub(super) struct PodWatch {
     progressed: bool,
 }
 
-impl PodWatch {
-    /// The name of the next pod that is added to the selection or modified in it.
+impl RetryWatcher {
+    /// `path` ends in `resourceVersion=`.
+    pub(super) async fn start(
+        api: Arc<Api>,
+        path: String,
+        resource_version: String,
+    ) -> Result<RetryWatcher, Error> {
+        let events = api.watch(&format!("{path}{resource_version}")).await?;
+        Ok(RetryWatcher { api, path, resource_version, events, progressed: false })
+    }
+
+    /// The name of the next object that is added to the selection or modified in it.
     pub(super) async fn next(&mut self) -> Result<String, Error> {
         loop {
             let Some(line) = self.events.next().await? else {
@@ -53,7 +64,7 @@ impl PodWatch {
                 return Err(Error::Status(code.unwrap_or_default(), message.unwrap_or_default()));
             }
             (self.resource_version, self.progressed) = (event.object.metadata.resource_version, true);
-            if event.r#type != "DELETED" {
+            if matches!(event.r#type.as_str(), "ADDED" | "MODIFIED") {
                 return Ok(event.object.metadata.name);
             }
         }
@@ -62,11 +73,10 @@ impl PodWatch {
 
 impl Run<'_> {
     /// Watches, from now on, the pods that an escaped query selects.
-    pub(super) async fn watch_pods(&self, query: &str) -> Result<PodWatch, Error> {
+    pub(super) async fn watch_pods(&self, query: &str) -> Result<RetryWatcher, Error> {
         let (api, resource_version) = (self.connect(1).await?, self.resource_version().await?);
         let path = format!("{}?watch=1&{query}&resourceVersion=", self.scope.pods());
-        let events = api.watch(&format!("{path}{resource_version}")).await?;
-        Ok(PodWatch { api, path, resource_version, events, progressed: false })
+        RetryWatcher::start(Arc::new(api), path, resource_version).await
     }
 
     /// Patches pods one at a time, and measures how late each watcher receives each patch.
@@ -110,7 +120,7 @@ impl Run<'_> {
     }
 }
 
-fn closed() -> Error {
+pub(super) fn closed() -> Error {
     Failure::Lost("a watch closed unexpectedly".to_owned()).into()
 }
 

@@ -7,12 +7,13 @@
 //! * `mix`: what clients of a Kubernetes store do; `nodes`: what a cluster of some size has written.
 //! * `compactor`, `footprint`: beside the clients, compactions and looks at memory and disk.
 //! * `keys`, `values`: what is written and read.
-//! * `fill`: keys that are there before.
+//! * `fill`: keys that are there before; `cleanup`: their deletion afterwards.
 //! * `watchers`, `audience`: who hears of the writes, and how late.
 //! * `record`, `timeline`: latencies.
 //! * `lap`: one run from its connections to its figures.
 
 mod audience;
+mod cleanup;
 mod compactor;
 mod fill;
 mod footprint;
@@ -29,6 +30,7 @@ mod values;
 mod watchers;
 mod worker;
 
+pub use cleanup::{Cleanup, clean_up};
 pub use fill::fill;
 pub use footprint::{Footprint, Gauged};
 pub use lap::run;

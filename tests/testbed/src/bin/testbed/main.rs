@@ -8,7 +8,9 @@ mod bench_nested;
 mod bench_network;
 mod bench_node;
 mod bench_overload;
+mod bench_scale;
 mod conformance;
+mod database;
 
 use std::process::ExitCode;
 
@@ -25,6 +27,7 @@ enum Command {
     BenchNetwork(bench_network::Flags),
     BenchNode(bench_node::Flags),
     BenchOverload(bench_overload::Flags),
+    BenchScale(bench_scale::Flags),
     Conformance(conformance::Flags),
 }
 
@@ -38,6 +41,7 @@ fn main() -> ExitCode {
         Command::BenchNetwork(flags) => bench_network::run(flags),
         Command::BenchNode(flags) => bench_node::run(flags),
         Command::BenchOverload(flags) => return bench_overload::run(flags),
+        Command::BenchScale(flags) => return bench_scale::run(flags),
         Command::Conformance(flags) => return conformance::run(flags),
     }
     ExitCode::SUCCESS

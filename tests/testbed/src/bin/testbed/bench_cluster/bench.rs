@@ -13,6 +13,7 @@ const JSON: &str = "/run/bench-cluster.json";
 pub(super) struct ControlPlane {
     pub(super) creations: f64,
     pub(super) patches: f64,
+    pub(super) status_updates: Option<f64>,
     pub(super) gets: f64,
     /// A Deployment's pods, created and bound.
     pub(super) replicas: f64,
@@ -66,6 +67,8 @@ fn run(flags: &Flags, host: &Host, kubeconfig: &str, arguments: &str) -> Results
         "--pending=0",
         "--watchers=0",
     ]);
+    command.args(flags.protobuf.then_some("--protobuf"));
+    command.args(flags.status_updates.then_some("--status-updates"));
     done(command.args(arguments.split(' '))).unwrap_or_else(|error| panic!("{error}"));
     serde_json::from_str(&host.read(JSON).expect("the results")).expect("the results are JSON")
 }
@@ -81,6 +84,7 @@ pub(super) fn control_plane(flags: &Flags, host: &Host, kubeconfig: &str, pids: 
     ControlPlane {
         creations: rate("create"),
         patches: rate("patch"),
+        status_updates: flags.status_updates.then(|| rate("status")),
         gets: rate("get"),
         replicas: rate("replica"),
         idle_mib: results.figure("memory at the beginning"),

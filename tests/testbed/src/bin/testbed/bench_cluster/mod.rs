@@ -39,6 +39,12 @@ pub(super) struct Flags {
     /// Seconds from ready until idle memory is read; the one-node cluster is then watched for as long again.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     idle_seconds: u64,
+    /// Sends pods and receives responses in protobuf.
+    #[arg(long)]
+    protobuf: bool,
+    /// Also measures status updates, after which the pods take more memory.
+    #[arg(long)]
+    status_updates: bool,
     /// Leaves out the one-node cluster.
     #[arg(long)]
     control_plane_only: bool,
@@ -70,12 +76,7 @@ pub(super) fn run(mut flags: Flags) {
 }
 
 fn skiff(flags: &Flags) -> ControlPlane {
-    // As upstream's are lifted.
-    let server_args = &[
-        "--kube-controller-manager-arg=kube-api-qps=100000",
-        "--kube-controller-manager-arg=kube-api-burst=100000",
-    ];
-    let options = Options { agentless_servers: true, server_args, ..Options::default() };
+    let options = Options { agentless_servers: true, ..Options::default() };
     let cluster = Cluster::start(&flags.skiff, options);
     let server = cluster.server();
     measure("Skiff", flags, &server.host, KUBECONFIG, &[server.pid()])

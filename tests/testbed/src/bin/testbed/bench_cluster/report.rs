@@ -37,6 +37,9 @@ pub(super) fn print(flags: &Flags, versions: &str, rounds: &[Round]) {
     };
     row("pod creations a second", |run| run.creations);
     row("pod patches a second", |run| run.patches);
+    if flags.status_updates {
+        row("pod status updates a second", |run| run.status_updates.expect("they were measured"));
+    }
     row("pod gets a second", |run| run.gets);
     row("a Deployment's pods created and bound, a second", |run| run.replicas);
     row("idle control plane, MiB", |run| run.idle_mib);

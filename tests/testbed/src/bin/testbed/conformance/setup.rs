@@ -5,12 +5,11 @@ use std::path::Path;
 
 use clap::ValueEnum;
 use serde_json::json;
-use skiff_test_support::databases::{Disk, PostgresServer, Proxy};
 use skiff_testbed::{Cluster, Lab, Layout, Options, Registry, mock_resolver};
-use tokio::runtime::Runtime;
+
+use crate::database::Database;
 
 const REGISTRY_PORT: u16 = 5000;
-const POSTGRES_PORT: u16 = 5432;
 
 /// Where the servers keep their state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -46,7 +45,7 @@ impl std::fmt::Display for Shape {
 /// A running cluster whose nodes pull the layout's images under their own names.
 pub(super) struct Setup {
     pub(super) cluster: Cluster,
-    _database: Option<(Proxy, Runtime, PostgresServer)>,
+    _database: Option<Database>,
 }
 
 impl Setup {
@@ -60,16 +59,8 @@ impl Setup {
         let mirrors: serde_json::Map<_, _> =
             images.registries().into_iter().map(|name| (name.to_owned(), mirror.clone())).collect();
 
-        let database = (shape.datastore == Datastore::Postgres).then(|| {
-            let (server, runtime) =
-                (PostgresServer::start(Disk::Durable), Runtime::new().expect("a runtime"));
-            let proxy = runtime.block_on(async { Proxy::on(lab.listen(POSTGRES_PORT), server.port) });
-            (proxy, runtime, server)
-        });
-        let endpoint = database.as_ref().map(|(.., server)| {
-            let in_lab = format!("{}:{POSTGRES_PORT}", Lab::ADDRESS);
-            server.endpoint("kubernetes").replace(&format!("127.0.0.1:{}", server.port), &in_lab)
-        });
+        let database = (shape.datastore == Datastore::Postgres).then(|| Database::start(&lab));
+        let endpoint = database.as_ref().map(Database::endpoint);
         let options = Options {
             servers: shape.servers,
             agents: shape.agents,
