@@ -37,6 +37,7 @@ pub use cache_watcher::{CacheWatcher, WatchBatch};
 pub use change::Change;
 pub(crate) use conversion::ConversionClient;
 pub(crate) use indexed_watcher::IndexedWatcher;
+pub(crate) use node_index::Lookup;
 use watch_cache::State;
 
 use crate::error::{Error, Result};

@@ -55,16 +55,28 @@ impl NodeIndex {
     }
 }
 
+/// What a cache finds without a scan.
+#[derive(Clone, Copy)]
+pub(crate) enum Lookup<'a> {
+    Key(&'a str),
+    /// In all namespaces.
+    Node(&'a str),
+}
+
 impl Cache {
     /// Lists a node's objects in all namespaces, without waiting for the cache to sync.
     pub(crate) fn on_node(&self, node: &str) -> Vec<Arc<Stored>> {
         self.state.lock().by_node.get(node)
     }
 
-    /// As [`Cache::since`], for a node's objects in all namespaces.
-    pub(crate) async fn on_node_since(&self, wanted: i64, node: &str) -> Option<(Vec<Arc<Stored>>, i64)> {
+    /// As [`Cache::since`], for some objects only.
+    pub(crate) async fn look_up(&self, wanted: i64, lookup: Lookup<'_>) -> Option<(Vec<Arc<Stored>>, i64)> {
         self.catch_up(wanted).await?;
         let state = self.state.lock();
-        state.unreadable.is_empty().then(|| (state.by_node.get(node), state.revision))
+        let objects = match lookup {
+            Lookup::Key(key) => state.objects.get(key).cloned().into_iter().collect(),
+            Lookup::Node(node) => state.by_node.get(node),
+        };
+        state.unreadable.is_empty().then_some((objects, state.revision))
     }
 }

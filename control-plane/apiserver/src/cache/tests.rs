@@ -164,6 +164,9 @@ async fn pods_are_indexed_by_their_node() {
     assert_eq!(names("n1"), "pq");
     cache.wait_for_revision(put("q", "n2", bound).await).await.unwrap();
     assert_eq!([names("n1"), names("n2")], ["p", "q"]);
+    for (lookup, count) in [(Lookup::Key("a/p"), 1), (Lookup::Key("b/p"), 0), (Lookup::Node("n2"), 1)] {
+        assert_eq!(cache.look_up(1, lookup).await.unwrap().0.len(), count);
+    }
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{Engine, Target, served, storage_prefix};
 use crate::budget::RESPONSES;
+use crate::cache::Lookup;
 use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
@@ -261,16 +262,16 @@ impl Engine {
 }
 
 impl Engine {
-    /// The items of the one node that a query selects, if they fit its first page. From storage, every kubelet's list
-    /// would read all pods.
-    async fn list_on_node(
+    /// The items of the one name or node that a query selects, if they fit its first page. From storage, every
+    /// kubelet's lists would read all pods and nodes.
+    async fn list_by_index(
         &self,
         resource: &Resource,
         query: &ListQuery,
     ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
-        let Some(node) = query.selector.node(resource).filter(|_| query.after.is_empty()) else {
-            return Ok(None);
-        };
+        let (key, node) = (single_key(resource, &query.selector), query.selector.node(resource));
+        let lookup = key.as_deref().map(Lookup::Key).or(node.map(Lookup::Node));
+        let Some(lookup) = lookup.filter(|_| query.after.is_empty()) else { return Ok(None) };
         let Some(cache) = self.caches.filled(resource) else { return Ok(None) };
         let revision = match query.version {
             ResourceVersionMatch::Exact(_) => return Ok(None),
@@ -278,7 +279,7 @@ impl Engine {
             ResourceVersionMatch::NotOlderThan(revision) => revision,
             ResourceVersionMatch::Newest => self.storage.revision().await?,
         };
-        Ok(cache.on_node_since(revision, node).await.filter(|(objects, _)| {
+        Ok(cache.look_up(revision, lookup).await.filter(|(objects, _)| {
             let bytes: usize = objects.iter().map(|object| object.bytes()).sum();
             query.limit == 0 || (objects.len() < query.limit && bytes < RESPONSES.size() / PAGE_DIVISOR)
         }))
@@ -290,7 +291,7 @@ impl Engine {
         resource: &Arc<Resource>,
         query: &ListQuery,
     ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
-        if let Some(listed) = self.list_on_node(resource, query).await? {
+        if let Some(listed) = self.list_by_index(resource, query).await? {
             return Ok(Some(listed));
         }
         if query.limit > 0 || !query.after.is_empty() {
@@ -319,6 +320,12 @@ fn part_of(resource: &Resource, selector: &Selector) -> String {
         "" => String::new(),
         namespace => format!("{namespace}/"),
     }
+}
+
+/// The key of the only object that a selector can match.
+fn single_key(resource: &Resource, selector: &Selector) -> Option<String> {
+    let name = selector.name()?;
+    (!resource.namespaced || !selector.namespace.is_empty()).then(|| part_of(resource, selector) + name)
 }
 
 /// The namespace of a selector; empty for all.

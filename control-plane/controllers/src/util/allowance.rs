@@ -28,18 +28,24 @@ pub(crate) struct Allowance<'a, K> {
     unmeasured: AtomicUsize,
 }
 
-/// The cache is measured again after so many bytes.
+/// The cache is measured again after so many bytes, or after a fraction of the room that is left if that is more: each
+/// measurement lists the namespace.
 const REMEASURE_BYTES: usize = 256 << 10;
+const REMEASURE_DIVISOR: usize = 64;
 
 impl<'a, K: Object> Allowance<'a, K> {
     pub(crate) fn new(lister: &'a Lister<K>, namespace: &'a str) -> Self {
-        Allowance { lister, namespace, used: 0.into(), unmeasured: REMEASURE_BYTES.into() }
+        // More than any interval, so that the first object measures.
+        Allowance { lister, namespace, used: 0.into(), unmeasured: (usize::MAX / 2).into() }
     }
 
     /// Counts a new object with so many bytes of JSON, if there is room for it.
     pub(crate) fn take(&self, bytes: usize) -> Result<(), Error> {
         let (bytes, limit) = (bytes.max(MIN_OBJECT_BYTES), memory::budget(DIVISOR, MIN_LIMIT, usize::MAX));
-        if self.unmeasured.fetch_add(bytes, Ordering::Relaxed) >= REMEASURE_BYTES {
+        let room = limit.saturating_sub(self.used.load(Ordering::Relaxed));
+        if self.unmeasured.fetch_add(bytes, Ordering::Relaxed)
+            >= REMEASURE_BYTES.max(room / REMEASURE_DIVISOR)
+        {
             let objects = self.lister.list(self.namespace);
             let cached = objects.iter().map(|object| object.json().len().max(MIN_OBJECT_BYTES)).sum();
             self.used.fetch_max(cached, Ordering::Relaxed);
