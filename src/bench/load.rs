@@ -137,11 +137,9 @@ pub(super) fn run(workload: Workload, args: &LoadArgs) -> Result<(), Exit> {
     let plans = plans(workload, args, &access)?;
     let runtime = args.run.runtime()?;
     // Before the run, which a signal may end.
-    if !args.cleanup && workload != Workload::Lease {
-        eprintln!(
-            "{COMMAND}: keys written below {:?} stay in the store; --cleanup deletes them",
-            args.prefix
-        );
+    if workload != Workload::Lease {
+        let when = if args.cleanup { "if the run is interrupted" } else { "unless --cleanup is set" };
+        eprintln!("{COMMAND}: keys written below {:?} stay in the store {when}", args.prefix);
     }
     let measured = runtime.block_on(measure(&access, &plans)).and_then(|report| print(args, &report));
     let cleaned = if args.cleanup { runtime.block_on(clean_up(&access, &args.prefix)) } else { Ok(()) };
