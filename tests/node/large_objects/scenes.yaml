@@ -1,5 +1,5 @@
 # Each scene is a list of objects that are created together. In the first, all take effect: the pod runs, with the
-# claim, behind the Service and the policy.
+# claim, behind the Service and the policy. SLOT becomes two digits, which keep the scenes of a batch apart.
 - - apiVersion: v1
     kind: Secret
     metadata: {name: a}
@@ -17,7 +17,7 @@
     metadata: {name: a}
     spec:
       podSelector: &selector
-        matchLabels: {app: a}
+        matchLabels: {app: aSLOT}
         matchExpressions: [{key: k, operator: NotIn, values: [v]}]
       policyTypes: [Ingress, Egress]
       ingress:
@@ -34,8 +34,8 @@
     spec:
       type: LoadBalancer
       allocateLoadBalancerNodePorts: false
-      selector: {app: a}
-      ports: [{name: http, port: 80, targetPort: http, appProtocol: http}]
+      selector: {app: aSLOT}
+      ports: [{name: http, port: 1SLOT, targetPort: http, appProtocol: http}]
       externalIPs: [10.99.0.2]
       loadBalancerSourceRanges: [10.99.0.1/32]
   - apiVersion: discovery.k8s.io/v1
@@ -53,7 +53,7 @@
       targetRef: {apiVersion: v1, kind: Pod, namespace: a, name: a, uid: a, resourceVersion: "1", fieldPath: a}
   - apiVersion: v1
     kind: Pod
-    metadata: {name: a, labels: {app: a}}
+    metadata: {name: a, labels: {app: aSLOT}}
     spec:
       hostname: a
       subdomain: a
@@ -99,7 +99,8 @@
           - downwardAPI: *downward
           - serviceAccountToken: {path: t, audience: a}
       containers:
-      - command: [sh, -c, "trap 'exit 0' TERM; httpd -f -p 8080 -h /www & wait"]
+      # Its copies find the port taken. If they restarted, or ran probes often, the server would never be quiet.
+      - command: [sh, -c, "trap 'exit 0' TERM; httpd -p 8080 -h /www; sleep 1000000 & wait"]
         args: [$(A)]
         workingDir: /www
         terminationMessagePath: /message
@@ -113,16 +114,17 @@
         - {name: C, valueFrom: {secretKeyRef: {name: a, key: b}}}
         - {name: D, valueFrom: {configMapKeyRef: {name: a, key: b}}}
         - {name: E, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['a']"}}}
+        - {name: F, value: a}
         volumeMounts:
         - {name: empty, mountPath: /v/sub, subPath: a}
-        - {name: empty, mountPath: /v/expr, subPathExpr: $(A)}
+        - {name: empty, mountPath: /v/expr, subPathExpr: $(F)}
         - {name: claim, mountPath: /v/claim}
         - {name: secret, mountPath: /v/secret}
         - {name: config, mountPath: /v/config}
         - {name: downward, mountPath: /v/downward}
         - {name: projected, mountPath: /v/projected}
         readinessProbe: {httpGet: {port: http, path: /, httpHeaders: [{name: a, value: b}]}, timeoutSeconds: 30}
-        livenessProbe: {exec: {command: ["true"]}, timeoutSeconds: 30}
+        livenessProbe: {exec: {command: ["true"]}, timeoutSeconds: 30, periodSeconds: 3600}
         lifecycle: {postStart: {exec: {command: ["true"]}}}
 - - apiVersion: v1
     kind: Pod

@@ -19,6 +19,7 @@ mod conversion;
 mod indexed_watcher;
 mod node_index;
 mod protobuf_events;
+mod replay;
 #[cfg(test)]
 mod tests;
 mod watch_cache;
@@ -65,6 +66,8 @@ pub struct Cache {
     protobuf_events: Mutex<protobuf_events::ProtobufEvents>,
     caches: Weak<Shared>,
     state: Mutex<State>,
+    /// What the watchers share that are behind its history.
+    replay: Mutex<Weak<replay::Replay>>,
     /// The revision that the cache has reached; 0 until it has synced.
     revision: watch::Sender<i64>,
     /// Requests a progress notification from the storage watch.
@@ -257,6 +260,7 @@ impl Caches {
                 state: Mutex::default(),
                 revision: watch::Sender::new(0),
                 progress_requested: Notify::new(),
+                replay: Mutex::default(),
                 terminated: AtomicBool::new(false),
                 stop: self.0.stop.clone(),
             });

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::ValueEnum;
 use serde_json::json;
-use skiff_testbed::{Cluster, Lab, Layout, Options, Registry, mock_resolver};
+use skiff_testbed::{Cluster, Families, Lab, Layout, Options, Registry, mock_resolver};
 
 use crate::database::Database;
 
@@ -30,6 +30,9 @@ pub(super) struct Shape {
     /// The servers' datastore.
     #[arg(long, value_enum, default_value_t = Datastore::Embedded)]
     datastore: Datastore,
+    /// Gives hosts, pods and Services IPv6 addresses too.
+    #[arg(long)]
+    dual_stack: bool,
 }
 
 impl std::fmt::Display for Shape {
@@ -38,7 +41,8 @@ impl std::fmt::Display for Shape {
             Datastore::Embedded => "embedded",
             Datastore::Postgres => "postgres",
         };
-        write!(f, "--servers={} --agents={} --datastore={datastore}", self.servers, self.agents)
+        let families = if self.dual_stack { " --dual-stack" } else { "" };
+        write!(f, "--servers={} --agents={} --datastore={datastore}{families}", self.servers, self.agents)
     }
 }
 
@@ -50,7 +54,8 @@ pub(super) struct Setup {
 
 impl Setup {
     pub(super) fn start(skiff: &Path, shape: &Shape, images: &Layout) -> Setup {
-        let lab = Lab::start();
+        let families = if shape.dual_stack { Families::Dual } else { Families::V4 };
+        let lab = Lab::with(families);
         // Without a name server the hosts' search domain gives SERVFAIL, at which dig and nslookup stop searching.
         mock_resolver(&lab, 53, Ipv4Addr::new(192, 0, 2, 1).into());
         let registry = Registry::start(&lab, REGISTRY_PORT);
@@ -64,6 +69,7 @@ impl Setup {
         let options = Options {
             servers: shape.servers,
             agents: shape.agents,
+            families,
             datastore_endpoint: endpoint.as_deref(),
             registries: Some(&json!({"mirrors": mirrors}).to_string()),
             ..Options::default()
