@@ -20,6 +20,7 @@
 
 mod meta;
 mod page;
+mod read_ahead;
 mod reader;
 #[cfg(test)]
 pub(crate) mod tests;

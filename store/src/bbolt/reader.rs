@@ -1,12 +1,12 @@
 //! Reading a file.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 
 use super::meta::Meta;
-use super::page::{HEADER, Header, Page};
+use super::page::{Header, Page};
+use super::read_ahead::ReadAhead;
 use super::{damaged, io_failed};
 use crate::error::Result;
 
@@ -100,7 +100,12 @@ impl Database {
     /// [`crate::Error::Corruption`] where its root cannot be;
     /// [`crate::Error::Storage`] where the disk fails.
     pub fn cursor(&self, bucket: &Bucket) -> Result<Cursor<'_>> {
-        Ok(Cursor { database: self, levels: vec![(self.root(bucket)?, 0)], last: None })
+        Ok(Cursor {
+            database: self,
+            levels: vec![(self.root(bucket)?, 0)],
+            last: None,
+            ahead: ReadAhead::default(),
+        })
     }
 
     /// The last key of a bucket.
@@ -114,32 +119,33 @@ impl Database {
             if !page.branch {
                 return page.item(last).map(|item| Some(item.key));
             }
-            page = self.page(page.child(last)?)?;
+            page = self.page(page.child(last)?, &mut ReadAhead::default())?;
         }
         Err(damaged(format_args!("a tree is deeper than {MAX_DEPTH} pages")))
     }
 
     fn root(&self, bucket: &Bucket) -> Result<Page> {
         match bucket {
-            Bucket::Page(id) => self.page(*id),
+            Bucket::Page(id) => self.page(*id, &mut ReadAhead::default()),
             Bucket::Inline(bytes) => Page::new(0, bytes.clone()),
         }
     }
 
-    fn page(&self, id: u64) -> Result<Page> {
+    fn page(&self, id: u64, ahead: &mut ReadAhead) -> Result<Page> {
         if id < 2 || id >= self.meta.pages {
             return Err(damaged(format_args!("page {id} is out of range ({} pages)", self.meta.pages)));
         }
         let size = u64::from(self.meta.page_size);
-        let mut header = [0; HEADER];
-        self.file.read_exact_at(&mut header, id * size).map_err(io_failed)?;
-        let overflow = Header::decode(&header).map_or(0, |header| u64::from(header.overflow));
+        let first = ahead.read(&self.file, id * size, size as usize).map_err(io_failed)?;
+        let overflow = Header::decode(&first).map_or(0, |header| u64::from(header.overflow));
         let len = (overflow + 1) * size;
         if overflow >= self.meta.pages - id || len > MAX_PAGE_BYTES {
             return Err(damaged(format_args!("page {id} has an invalid overflow of {overflow} pages")));
         }
-        let mut bytes = vec![0; len as usize];
-        self.file.read_exact_at(&mut bytes, id * size).map_err(io_failed)?;
+        let bytes = match overflow {
+            0 => first,
+            _ => ahead.read(&self.file, id * size, len as usize).map_err(io_failed)?,
+        };
         Page::new(id, bytes.into())
     }
 }
@@ -150,6 +156,7 @@ pub struct Cursor<'a> {
     /// Pages from the root down, each with the element that comes next.
     levels: Vec<(Page, usize)>,
     last: Option<Bytes>,
+    ahead: ReadAhead,
 }
 
 impl Cursor<'_> {
@@ -180,7 +187,7 @@ impl Cursor<'_> {
                 return Err(damaged(format_args!("a tree is deeper than {MAX_DEPTH} pages")));
             } else {
                 let child = page.child(index)?;
-                self.levels.push((self.database.page(child)?, 0));
+                self.levels.push((self.database.page(child, &mut self.ahead)?, 0));
             }
         }
     }

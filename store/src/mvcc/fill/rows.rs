@@ -32,10 +32,16 @@ impl Rows {
         self.data.len()
     }
 
-    /// The rows in the order of their keys; of one that came twice the later.
-    pub(super) fn sorted(&mut self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    /// Sorts by key, which takes one pass if they are sorted already.
+    pub(super) fn sort(&mut self) {
         let data = &self.data;
         self.places.sort_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
+    }
+
+    /// The rows in the order of their keys; of one that came twice the later.
+    pub(super) fn sorted(&mut self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.sort();
+        let data = &self.data;
         let key = |place: &(usize, usize, usize)| &data[place.0..place.1];
         let next = self.places.iter().skip(1).map(Some).chain([None]);
         let latest = self.places.iter().zip(next);

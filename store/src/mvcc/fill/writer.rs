@@ -1,11 +1,12 @@
 //! Writes behind the back of whoever makes what is to be written.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use super::PART_BYTES;
 use super::rows::Rows;
+use crate::aside::aside;
 use crate::engine::{Batch, Cf, Engine};
 use crate::error::{Error, Result};
 
@@ -27,8 +28,12 @@ impl Part {
 
     /// Writes it, and leaves it empty.
     fn write(&mut self, engine: &dyn Engine) -> Result<()> {
-        engine.load(Cf::Kv, &mut self.versions.sorted())?;
-        engine.load(Cf::Events, &mut self.events.sorted())?;
+        let (events, versions) = aside(
+            "skiff-fill-ev",
+            || engine.load(Cf::Events, &mut self.events.sorted()),
+            || engine.load(Cf::Kv, &mut self.versions.sorted()),
+        )?;
+        versions.and(events)?;
         self.versions.clear();
         self.events.clear();
         match std::mem::take(&mut self.others) {
@@ -73,7 +78,15 @@ impl Writer {
     /// # Errors
     /// One before it could not be written.
     pub(super) fn write(&mut self, part: Part) -> Result<Part> {
-        match self.parts.as_ref().is_some_and(|parts| parts.send(part).is_ok()) {
+        let sent = self.parts.as_ref().is_some_and(|parts| match parts.try_send(part) {
+            // The writer is the slower side: take the sorting off it.
+            Err(TrySendError::Full(mut part)) => {
+                part.versions.sort();
+                parts.send(part).is_ok()
+            }
+            sent => sent.is_ok(),
+        });
+        match sent {
             true => Ok(self.written.try_recv().unwrap_or_else(|_| Part::new())),
             false => self.end().and(Err(Error::Other("the writer has stopped".into()))),
         }
