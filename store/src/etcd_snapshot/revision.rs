@@ -1,7 +1,7 @@
 //! Keys of the bucket `key`: a revision, `_`, which of its changes, and `t`
 //! where the key was deleted.
 
-use bytes::{Buf, BufMut};
+use bytes::Buf;
 
 /// Bytes without the mark of a deletion.
 const LEN: usize = 17;
@@ -20,14 +20,16 @@ pub(super) struct Revision {
 impl Revision {
     /// The key, with or without the mark of a deletion.
     pub(super) fn encode(self, deleted: bool) -> Vec<u8> {
-        let mut out = Vec::with_capacity(LEN + 1);
-        out.put_i64(self.main);
-        out.put_u8(SEPARATOR);
-        out.put_i64(i64::from(self.sub));
-        if deleted {
-            out.put_u8(TOMBSTONE);
-        }
-        out
+        self.with_key(deleted, <[u8]>::to_vec)
+    }
+
+    /// Calls `visit` with the key, without allocating.
+    pub(super) fn with_key<T>(self, deleted: bool, visit: impl FnOnce(&[u8]) -> T) -> T {
+        let mut key = [TOMBSTONE; LEN + 1];
+        key[..8].copy_from_slice(&self.main.to_be_bytes());
+        key[8] = SEPARATOR;
+        key[9..LEN].copy_from_slice(&i64::from(self.sub).to_be_bytes());
+        visit(&key[..LEN + usize::from(deleted)])
     }
 
     /// The change and whether it is a deletion; `None` where the bytes are no

@@ -113,10 +113,8 @@ impl Contents {
                     newest = newest.max(head.revision);
                     let len = head.len as usize;
                     zeros.resize(zeros.len().max(len), 0);
-                    out.put(
-                        &Revision { main: head.revision, sub: head.sub }.encode(head.deleted),
-                        &zeros[..len],
-                    )
+                    Revision { main: head.revision, sub: head.sub }
+                        .with_key(head.deleted, |key| out.put(key, &zeros[..len]))
                 })?;
                 hole(newest, stored.revision, out)
             })
@@ -137,7 +135,8 @@ impl Contents {
         self.layout.write(out, |out| {
             tell(&self.buckets, out, |out| {
                 self.versions.each(&mut |head, pair| {
-                    out.put(&Revision { main: head.revision, sub: head.sub }.encode(head.deleted), &pair)
+                    Revision { main: head.revision, sub: head.sub }
+                        .with_key(head.deleted, |key| out.put(key, pair))
                 })?;
                 hole(self.newest, self.revision, out)
             })

@@ -127,7 +127,7 @@ impl ExportView {
     ) -> Result<()> {
         self.sorted(None, room)?.each(&mut |head, pair| {
             self.check_wanted()?;
-            visit(version(head, pair)?)
+            visit(version(head, Bytes::copy_from_slice(pair))?)
         })
     }
 
