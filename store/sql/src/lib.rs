@@ -16,7 +16,7 @@
 //! themselves into `skiff_log`) and commits. Only then the replica changes and
 //! the clients are answered. The lock makes revisions gapless and ordered
 //! whatever the number of servers: nobody can see revision N+1 before N is
-//! decided.
+//! decided. A lone change of one key is evaluated first, and then takes one round trip (`core/optimistic.rs`).
 //!
 //! *Reads.* A linearizable read asks the database for the head, one query for
 //! all readers that wait, and is answered by the replica once that is there.

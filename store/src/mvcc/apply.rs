@@ -87,6 +87,29 @@ impl Mvcc {
         self.evaluate(entries)
     }
 
+    /// As [`Mvcc::prepare`], for a caller that must not block. `None` if the commands may read much, or on a failure.
+    pub fn prepare_at_once(&self, entries: &[Entry]) -> Option<Prepared> {
+        if !light::are_light(&self.shared.view().state, entries) {
+            return None;
+        }
+        self.evaluate(entries).ok()
+    }
+
+    /// As [`Mvcc::commit`], for a caller that must not block.
+    ///
+    /// # Errors
+    /// Returns `prepared` unapplied if it is more than a change of one key, would have to wait, or fails.
+    pub fn commit_at_once(&self, prepared: Prepared) -> Result<Vec<EntryOutcome>, Box<Prepared>> {
+        if prepared.changes_one_key()
+            && let Some(_applier) = self.applier.try_lock()
+            && prepared.base.state.stored.applied_index == self.applied_index()
+            && self.shared.engine().write_at_once(&prepared.batch)
+        {
+            return Ok(self.show(prepared));
+        }
+        Err(Box::new(prepared))
+    }
+
     /// Applies what was prepared.
     ///
     /// # Errors

@@ -61,6 +61,14 @@ impl Prepared {
         before == after && !tokens && self.batch.ops.iter().all(is_state)
     }
 
+    /// True if one key changes once, and no lease, small row or compacted revision does.
+    pub fn changes_one_key(&self) -> bool {
+        self.batch.ops.iter().filter(|op| matches!(op, Op::Put(Cf::Kv, ..))).count() == 1
+            && self.outcomes.iter().all(|outcome| outcome.leases.is_empty())
+            && self.compact_revision() == self.base.state.stored.compact_revision
+            && self.small_rows().is_empty()
+    }
+
     /// What the entries answer.
     pub fn outcomes(&self) -> &[EntryOutcome] {
         &self.outcomes

@@ -9,6 +9,12 @@ use super::rows::Rows;
 use super::{names, schema};
 use crate::db::{DbError, Dialect, DialectKind, Session, Value};
 
+/// The start of the statement that adds an entry.
+pub(super) const INSERT_LOG: &str = "INSERT INTO skiff_log (idx, written_at, writer, entry)";
+/// Moves the head.
+pub(super) const UPDATE_HEAD: &str =
+    "UPDATE skiff_head SET log_index = ?, revision = ?, state = ? WHERE id = 1";
+
 /// What a batch leaves in the database.
 pub(crate) struct Batch<'a> {
     /// The outcome.
@@ -83,33 +89,34 @@ pub(crate) async fn advance(
     step: Step<'_>,
 ) -> Result<(), DbError> {
     let revision = Value::Int(step.revision);
-    let log = format!(
-        "INSERT INTO skiff_log (idx, written_at, writer, entry) VALUES (?, {}, ?, ?)",
-        dialect.now_millis()
-    );
+    let log = format!("{INSERT_LOG} VALUES (?, {}, ?, ?)", dialect.now_millis());
     let log_arguments = [
         Value::Int(step.index as i64),
         Value::Text(step.writer.to_owned()),
         Value::Bytes(step.commands.encode_to_vec().into()),
     ];
-    let head = "UPDATE skiff_head SET log_index = ?, revision = ?, state = ? WHERE id = 1";
-    let head_arguments = [Value::Int(step.index as i64), revision.clone(), Value::Bytes(step.state)];
+    let head_arguments = [Value::Int(step.index as i64), revision, Value::Bytes(step.state)];
     if dialect.kind() == DialectKind::Postgres {
-        // One round trip: both, the word to the other servers, and the sequence
-        // that a kine beside us draws its ids from. That may be further already,
-        // with ids on their way: it must not go back.
-        let sequence = "pg_get_serial_sequence('kine', 'id')";
-        let sql = format!(
-            "WITH entry AS ({log}) {head} RETURNING pg_notify('{}', ?), CASE WHEN \
-             COALESCE(pg_sequence_last_value({sequence}::regclass), 0) < ? THEN setval({sequence}, ?) END",
-            schema::CHANNEL
-        );
-        let mut arguments = [&log_arguments[..], &head_arguments[..]].concat();
-        arguments.extend([Value::Text(step.index.to_string()), revision.clone(), revision]);
+        // One round trip for all three.
+        let (announce, announce_arguments) = announce(step.index, step.revision);
+        let sql = format!("WITH entry AS ({log}) {UPDATE_HEAD} RETURNING {announce}");
+        let arguments = [log_arguments, head_arguments, announce_arguments].concat();
         return session.query(&sql, &arguments).await.map(drop);
     }
     session.execute(&log, &log_arguments).await?;
-    session.execute(head, &head_arguments).await.map(drop)
+    session.execute(UPDATE_HEAD, &head_arguments).await.map(drop)
+}
+
+/// Postgres expressions, with their arguments, that notify the other servers and advance the sequence that a kine
+/// beside us draws its ids from. That may be further already, with ids on their way: it must not go back.
+pub(super) fn announce(index: u64, revision: i64) -> (String, [Value; 3]) {
+    let sequence = "pg_get_serial_sequence('kine', 'id')";
+    let sql = format!(
+        "pg_notify('{}', ?), CASE WHEN COALESCE(pg_sequence_last_value({sequence}::regclass), 0) < ? THEN \
+         setval({sequence}, ?) END",
+        schema::CHANNEL
+    );
+    (sql, [Value::Text(index.to_string()), Value::Int(revision), Value::Int(revision)])
 }
 
 /// Writes rows that are not of the key space.

@@ -1,19 +1,22 @@
 //! Commits that were not answered: whether they happened is asked of the log,
 //! under the lock of the head, so that a commit that is still under way has
-//! ended.
+//! ended. An [optimistic](super::optimistic) one may not have taken the lock yet, and is fenced off.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_store::NodeError;
 use skiff_store::mvcc::Prepared;
+use skiff_store::pb::skiff::v1::CommandBatch;
 
+use super::batch::{Step, advance};
 use super::failure::Failure;
-use super::head::lock_head;
+use super::head::{Head, lock_head};
 use super::jobs::{Batched, Job};
 use super::replica::{follow, refill};
+use super::writer::{apply, transaction_name};
 use super::{Core, log};
-use crate::db::{DbError, DbErrorKind};
+use crate::db::{DbError, DbErrorKind, Session};
 
 /// Pause after the replica could not be filled anew.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
@@ -30,6 +33,8 @@ pub(crate) struct InDoubt {
     pub(crate) writer: String,
     /// Who waits for it.
     pub(crate) batched: Batched,
+    /// It was sent without the lock of the head, so it may yet arrive.
+    pub(crate) optimistic: bool,
 }
 
 enum Verdict {
@@ -42,7 +47,7 @@ impl InDoubt {
     /// Finds out whether the commit happened, and answers then; otherwise gives
     /// back the jobs, which are to be done again.
     pub(crate) async fn resolve(self, core: &Arc<Core>) -> Vec<Job> {
-        let InDoubt { error, prepared, index, writer, batched } = self;
+        let InDoubt { error, prepared, index, writer, batched, optimistic } = self;
         tracing::warn!(%error, index, "the outcome of a commit is unknown; checking the log");
         core.health.write_failed();
         let mut pause = core.health.failed(&error);
@@ -54,7 +59,7 @@ impl InDoubt {
             if !batched.is_wanted() {
                 return Vec::new();
             }
-            match was_committed(core, index, &writer).await {
+            match was_committed(core, index, &writer, optimistic).await {
                 Ok(Verdict::Committed) => {
                     batched.answer(prepared.into_outcomes());
                     return Vec::new();
@@ -86,7 +91,12 @@ async fn follow_now(core: &Core) -> Result<(), Failure> {
     follow(core, core.db.session().await?.as_mut()).await
 }
 
-async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Verdict, Failure> {
+async fn was_committed(
+    core: &Arc<Core>,
+    index: u64,
+    writer: &str,
+    optimistic: bool,
+) -> Result<Verdict, Failure> {
     let mut session = core.db.session().await?;
     session.begin().await?;
     let head = lock_head(session.as_mut(), core.db.dialect()).await?;
@@ -103,6 +113,11 @@ async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Ver
         let text = "the connected database server is read-only and may not have the latest commits yet";
         return Err(DbError::new(DbErrorKind::ReadOnly, text).into());
     }
+    if optimistic && head.index + 1 == index {
+        fence(core, session.as_mut(), &head).await?;
+        core.health.answered();
+        return Ok(Verdict::Not);
+    }
     core.health.answered();
     if matches!(verdict, Verdict::Committed) {
         // Whoever is answered reads what it wrote.
@@ -111,4 +126,23 @@ async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Ver
     }
     session.rollback().await?;
     Ok(verdict)
+}
+
+/// Commits an empty entry, so that a call that expects `head` fails its check whenever it arrives. Otherwise both it
+/// and the retry could be applied.
+async fn fence(core: &Core, session: &mut dyn Session, head: &Head) -> Result<(), Failure> {
+    let mut replica = core.lock_replica_briefly(head).await?;
+    replica.catch_up(core, session, head).await?;
+    let (index, writer, commands) = (head.index + 1, transaction_name(), CommandBatch::default());
+    let prepared = core.mvcc.prepare(&[log::entry(index, commands.clone())])?;
+    let step = Step {
+        index,
+        revision: prepared.revision(),
+        state: prepared.stored_state(),
+        commands: &commands,
+        writer: &writer,
+    };
+    advance(session, core.db.dialect(), step).await?;
+    log::commit(session, core.db.dialect(), index, &writer).await?;
+    apply(core, &mut replica, prepared, index, writer).await.map(drop)
 }

@@ -18,6 +18,7 @@ mod load;
 pub(crate) mod log;
 pub(crate) mod names;
 mod open;
+mod optimistic;
 mod pruning;
 mod reads;
 pub(crate) mod repair;

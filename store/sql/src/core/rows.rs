@@ -29,6 +29,15 @@ pub(crate) struct Rows {
     present: i64,
 }
 
+/// The insert of one row, in parts.
+pub(super) struct Insert {
+    /// `INSERT INTO table (columns) `.
+    pub(super) into: &'static str,
+    /// An expression for each column.
+    pub(super) values: &'static str,
+    pub(super) arguments: Vec<Value>,
+}
+
 const INSERT_KINE: &str = "INSERT INTO kine (id, name, created, deleted, create_revision, prev_revision, \
                            lease, value, old_value) VALUES";
 /// Position of `prev_revision` in those.
@@ -139,6 +148,30 @@ impl Rows {
         statements::insert(session, INSERT_KINE, "", self.kine).await?;
         statements::insert(session, INSERT_VERSION, "", self.versions).await?;
         statements::insert(session, INSERT_EXTRA, "", self.extra).await
+    }
+
+    /// The only row of `kine`, and its row of `skiff_version`; `None` if there are other rows. Valid while `kine` has
+    /// no row above the head's revision.
+    pub(super) fn into_single(mut self) -> Option<(Insert, Option<Insert>)> {
+        if self.kine.len() != 1 || self.versions.len() > 1 || !self.extra.is_empty() {
+            return None;
+        }
+        let mut row = self.kine.pop()?;
+        let values = match self.lookups.pop() {
+            // As `look_up`. Without GROUP BY, Postgres may scan the primary key backwards for the name.
+            Some((_, name)) => {
+                row[PREV_REVISION] = Value::Text(name);
+                "?, ?, ?, ?, ?, COALESCE((SELECT MAX(id) FROM kine WHERE name = ? GROUP BY name), 0), ?, ?, ?"
+            }
+            None => "?, ?, ?, ?, ?, ?, ?, ?, ?",
+        };
+        let insert = |sql: &'static str, values: &'static str, arguments| Insert {
+            into: sql.trim_end_matches("VALUES"),
+            values,
+            arguments,
+        };
+        let version = self.versions.pop().map(|row| insert(INSERT_VERSION, "?, ?, ?", row));
+        Some((insert(INSERT_KINE, values, row), version))
     }
 
     /// A key that is written anew follows its last deletion, as long as that is

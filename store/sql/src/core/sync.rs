@@ -20,6 +20,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut listener: Option<Box<dyn Listener>> = None;
     let mut listen_at = tokio::time::Instant::now();
     let mut pause = BUSY;
+    let mut head_read_at = tokio::time::Instant::now();
     // Notifications that never come although changes do: a pooler in between.
     let mut deaf = false;
     loop {
@@ -32,10 +33,18 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         }
         let wait = if listener.is_some() && !deaf { NOTIFIED } else { pause };
-        let Some(notified) = core.until_stop(next(&mut listener, wait)).await else { return };
-        if notified {
+        let Some(payload) = core.until_stop(next(&mut listener, wait)).await else { return };
+        let notified = payload.is_some();
+        if let Some(payload) = payload {
             deaf = false;
+            // A server is notified of its own commits too.
+            if head_read_at.elapsed() < NOTIFIED
+                && core.until_stop(is_applied(&core, &payload)).await == Some(true)
+            {
+                continue;
+            }
         }
+        head_read_at = tokio::time::Instant::now();
         let before = core.mvcc.applied_index();
         if core.reads.barrier(&core).await.is_err() {
             if !core.sleep(IDLE).await {
@@ -51,19 +60,29 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Waits for a notification: true; or for a time: false.
-async fn next(listener: &mut Option<Box<dyn Listener>>, wait: Duration) -> bool {
+/// Whether the replica has the entry that a notification names.
+async fn is_applied(core: &Core, payload: &str) -> bool {
+    let Ok(index) = payload.parse::<u64>() else { return false };
+    if core.mvcc.applied_index() < index {
+        // The notification may overtake the response to the writer, which holds the replica until it has applied.
+        drop(core.replica.lock().await);
+    }
+    core.mvcc.applied_index() >= index
+}
+
+/// Waits for the payload of a notification, at most for `wait`.
+async fn next(listener: &mut Option<Box<dyn Listener>>, wait: Duration) -> Option<String> {
     let Some(listening) = listener else {
         tokio::time::sleep(wait).await;
-        return false;
+        return None;
     };
     match tokio::time::timeout(wait, listening.next()).await {
-        Ok(Ok(_)) => true,
+        Ok(Ok(payload)) => Some(payload),
         Ok(Err(error)) => {
             tracing::debug!(%error, "the notification stream ended");
             *listener = None;
-            false
+            None
         }
-        Err(_) => false,
+        Err(_) => None,
     }
 }

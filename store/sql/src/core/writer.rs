@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use skiff_store::mvcc::{Entry, Prepared};
+use skiff_store::mvcc::{Entry, EntryOutcome, Prepared};
 use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 use skiff_store::{NodeError, Result};
 use tokio::sync::{MutexGuard, mpsc};
@@ -18,6 +18,7 @@ use super::doubt::InDoubt;
 use super::failure::Failure;
 use super::head::{Head, lock_head};
 use super::jobs::{Batched, Job, Work, answer_adopted, refuse_all};
+use super::optimistic::{self, Outcome};
 use super::replica::{Replica, follow, refill};
 use super::rows::Rows;
 use super::{Core, TERM, adopt, blocking, leases, log, reserved_ids, store_error};
@@ -33,6 +34,8 @@ const CROWDED: u32 = 4;
 const MAX_RESERVED: usize = 16;
 /// Attempts of a batch that the database refuses for what others do.
 const MAX_REFUSALS: u32 = 50;
+/// Ordinary transactions that must succeed after an optimistic commit has not, before the next is tried.
+const OPTIMISTIC_BACKOFF: u32 = 8;
 
 /// The writer's task.
 pub(crate) struct Writer {
@@ -46,11 +49,13 @@ pub(crate) struct Writer {
     follows: bool,
     /// An attempt failed after so long that the short idle timeout may be the cause. The long one holds until a success.
     slow: bool,
+    /// What is left of [`OPTIMISTIC_BACKOFF`].
+    backoff: u32,
 }
 
 impl Writer {
     pub(crate) fn new(core: Arc<Core>, queue: mpsc::Receiver<Job>) -> Self {
-        Self { core, queue, session: None, crowd: None, follows: false, slow: false }
+        Self { core, queue, session: None, crowd: None, follows: false, slow: false, backoff: 0 }
     }
 
     /// Works until the store stops.
@@ -113,6 +118,7 @@ impl Writer {
             let next = match attempted {
                 Ok(()) => {
                     core.health.written();
+                    self.backoff = self.backoff.saturating_sub(1);
                     (refusals, rounds) = (0, 0);
                     if jobs.is_empty() { Next::Answered } else { Next::Again(Duration::ZERO) }
                 }
@@ -207,13 +213,30 @@ impl Writer {
         }
     }
 
+    /// Tries [`optimistic::commit`], unless other writers are likely to be first. True if it committed the jobs.
+    async fn commit_optimistically(&mut self, jobs: &mut Vec<Job>) -> Result<bool, Failure> {
+        if self.backoff > 0 || self.crowd.is_some() || self.follows {
+            return Ok(false);
+        }
+        let session = connected(&self.core, &mut self.session).await?;
+        match optimistic::commit(&self.core, session, jobs).await {
+            Ok(Outcome::Committed) => Ok(true),
+            Ok(Outcome::Ineligible) => Ok(false),
+            failed => {
+                self.backoff = OPTIMISTIC_BACKOFF;
+                self.roll_back().await;
+                failed.map(|_| false)
+            }
+        }
+    }
+
     /// Commits jobs, from the first on, and takes out those that are answered.
     async fn attempt(&mut self, jobs: &mut Vec<Job>) -> Result<(), Failure> {
         let core = self.core.clone();
-        if self.session.is_none() {
-            self.session = Some(core.db.session().await?);
+        if self.commit_optimistically(jobs).await? {
+            return Ok(());
         }
-        let session = self.session.as_deref_mut().expect("just opened");
+        let session = connected(&core, &mut self.session).await?;
         if std::mem::take(&mut self.follows) {
             let followed = core.until_stop(follow(&core, session)).await;
             followed.unwrap_or_else(|| Err(Failure::Store(NodeError::Stopped.into())))?;
@@ -313,27 +336,62 @@ impl Writer {
                 | DbErrorKind::DiskFull => error.into(),
                 _ => {
                     let batched = Batched::new(std::mem::take(jobs), counts, before);
-                    Failure::Unknown(Box::new(InDoubt { error, prepared, index, writer, batched }))
+                    Failure::Unknown(Box::new(InDoubt {
+                        error,
+                        prepared,
+                        index,
+                        writer,
+                        batched,
+                        optimistic: false,
+                    }))
                 }
             });
         }
-        let mvcc = core.mvcc.clone();
-        let outcomes = match blocking(move || mvcc.commit(prepared)).await {
-            Ok(outcomes) => outcomes,
-            Err(error) => {
-                // It is durable; the replica is filled anew before it is read.
-                tracing::error!(%error, "failed to apply a committed change to the replica");
-                replica.broken = true;
-                return Err(Failure::Store(NodeError::Timeout.into()));
-            }
-        };
-        core.tail.note(index, writer);
-        replica.applied(&core, &outcomes);
+        let outcomes = apply(&core, &mut replica, prepared, index, writer).await?;
         drop(replica);
         METRICS.commits.observe(begun.elapsed().as_secs_f64());
         Batched::new(std::mem::take(jobs), counts, before).answer(outcomes);
         Ok(())
     }
+}
+
+/// The writer's session, which is opened if there is none.
+async fn connected<'a>(
+    core: &Core,
+    slot: &'a mut Option<Box<dyn Session>>,
+) -> Result<&'a mut dyn Session, DbError> {
+    let session = match slot.take() {
+        Some(session) => session,
+        None => core.db.session().await?,
+    };
+    let session: &mut dyn Session = &mut **slot.insert(session);
+    Ok(session)
+}
+
+/// Applies an entry that the database has committed to the replica.
+pub(super) async fn apply(
+    core: &Core,
+    replica: &mut Replica,
+    prepared: Prepared,
+    index: u64,
+    writer: String,
+) -> Result<Vec<EntryOutcome>, Failure> {
+    let applied = match core.mvcc.commit_at_once(prepared) {
+        Ok(outcomes) => Ok(outcomes),
+        Err(prepared) => {
+            let mvcc = core.mvcc.clone();
+            blocking(move || mvcc.commit(*prepared)).await
+        }
+    };
+    let outcomes = applied.map_err(|error| {
+        // It is durable; the replica is reloaded before it is read.
+        tracing::error!(%error, "failed to apply a committed change to the replica");
+        replica.broken = true;
+        Failure::Store(NodeError::Timeout.into())
+    })?;
+    core.tail.note(index, writer);
+    replica.applied(core, &outcomes);
+    Ok(outcomes)
 }
 
 /// Draws ids beside another program that writes all the time, and finds what is

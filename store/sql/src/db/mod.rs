@@ -47,6 +47,8 @@ pub use value::{Row, Value};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after [`Session::begin_short`].
 pub(crate) const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Postgres's `lock_timeout` in a writing transaction.
+pub(crate) const LOCK_TIMEOUT: &str = "20s";
 
 /// One connection, in or out of a transaction.
 #[async_trait]
@@ -57,6 +59,13 @@ pub trait Session: Send {
     /// Runs a statement and returns how many rows it touched (or matched, for
     /// an update that changes nothing).
     async fn execute(&mut self, sql: &str, args: &[Value]) -> Result<u64, DbError>;
+
+    /// Runs `sql` as a whole transaction in one round trip: one statement, or on SQLite several. Returns how many
+    /// rows it touched (on SQLite an upper bound), or `None`, having sent nothing, if this connection
+    /// cannot do that. After [`DbErrorKind::ConnectionLost`] it may have committed, or may yet.
+    async fn transact(&mut self, _sql: &str, _args: &[Value]) -> Result<Option<u64>, DbError> {
+        Ok(None)
+    }
 
     /// Begins a writing transaction that reads what is committed (on SQLite one
     /// that holds the write lock from the start).

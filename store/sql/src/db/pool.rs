@@ -26,6 +26,14 @@ const PING_LIMIT: Duration = Duration::from_secs(5);
 /// How often expired connections are looked for, at the least.
 const REAP_INTERVAL: Duration = Duration::from_secs(30);
 
+/// How a driver runs a whole transaction in one call.
+pub(super) enum OneCall {
+    /// A statement outside of a transaction commits by itself.
+    Autocommit,
+    /// Several statements share a text and its arguments. The first error ends it, and leaves the transaction open.
+    Script,
+}
+
 /// What a driver gives to the pool and its sessions.
 pub(super) trait Driver: Send + Sync + 'static {
     /// The driver's connection.
@@ -57,6 +65,10 @@ pub(super) trait Driver: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<u64, DbError>>;
     /// Begins a writing transaction, which a database server ends once it has been idle for so long.
     fn begin_sql(&self, idle_timeout: Duration) -> String;
+    /// See [`Session::transact`].
+    fn one_call(&self) -> Option<OneCall> {
+        None
+    }
     /// See [`Session::commit_needs_proof`].
     fn commit_needs_proof(&self) -> bool {
         false

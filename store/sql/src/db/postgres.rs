@@ -16,9 +16,11 @@ use sqlx::{Arguments, AssertSqlSafe, Connection, Row as _, TypeInfo, ValueRef};
 use super::dialect::Postgres;
 use super::hosts::Hosts;
 use super::placeholders::Placeholders;
-use super::pool::{Driver, Pool};
+use super::pool::{Driver, OneCall, Pool};
 use super::relay::{PostgresDialer, Relay};
-use super::{Database, DbError, DbErrorKind, Dialect, Listener, PoolOptions, Row, Value, probe};
+use super::{
+    Database, DbError, DbErrorKind, Dialect, LOCK_TIMEOUT, Listener, PoolOptions, Row, Value, probe,
+};
 use crate::endpoint::PostgresEndpoint;
 
 /// SQLSTATE: the database does not exist.
@@ -152,9 +154,13 @@ impl Driver for PostgresDriver {
     fn begin_sql(&self, idle_timeout: Duration) -> String {
         format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL idle_in_transaction_session_timeout = \
-             '{}s'; SET LOCAL lock_timeout = '20s'",
+             '{}s'; SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'",
             idle_timeout.as_secs()
         )
+    }
+
+    fn one_call(&self) -> Option<OneCall> {
+        self.keeps_statements().then_some(OneCall::Autocommit)
     }
 
     fn snapshot_sql(&self) -> &'static str {

@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::gauges::{Counted, GAUGES};
 use super::observe::observe;
-use super::pool::{Driver, Pool, Pooled};
+use super::pool::{Driver, OneCall, Pool, Pooled};
 use super::{DbError, DbErrorKind, IDLE_TIMEOUT, Row, SHORT_IDLE_TIMEOUT, Session, Value};
 
 /// Where the connection stands.
@@ -169,6 +169,21 @@ impl<D: Driver> PooledSession<D> {
         result
     }
 
+    /// Begins, runs `sql` and commits, in one call.
+    async fn script(&mut self, sql: &str, args: &[Value]) -> Result<u64, DbError> {
+        let script =
+            format!("{}; {sql}; {}", self.pool.driver.begin_sql(IDLE_TIMEOUT), self.pool.driver.commit_sql());
+        let _turn = self.turn().await?;
+        self.state = State::Open;
+        let result = self.execute(&script, args).await;
+        match &result {
+            Ok(_) => self.state = State::Idle,
+            // If this fails too, the connection is closed.
+            Err(_) => drop(self.rollback().await),
+        }
+        result
+    }
+
     /// Waits for the turn to write, where writers queue.
     fn turn(&self) -> impl Future<Output = Result<Option<OwnedSemaphorePermit>, DbError>> + Send + use<D> {
         let (queue, limit) = (self.pool.driver.writer_queue().cloned(), self.limit);
@@ -218,6 +233,14 @@ impl<D: Driver> Session for PooledSession<D> {
         };
         self.leave(before, result.as_ref().err());
         self.unwrap(wrapped, result).await
+    }
+
+    async fn transact(&mut self, sql: &str, args: &[Value]) -> Result<Option<u64>, DbError> {
+        match self.pool.driver.one_call() {
+            Some(OneCall::Autocommit) if self.state == State::Idle => self.execute(sql, args).await.map(Some),
+            Some(OneCall::Script) if self.state == State::Idle => self.script(sql, args).await.map(Some),
+            _ => Ok(None),
+        }
     }
 
     async fn begin(&mut self) -> Result<(), DbError> {

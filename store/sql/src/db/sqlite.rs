@@ -17,7 +17,7 @@ use sqlx::{Arguments, AssertSqlSafe, ConnectOptions, Row as _, TypeInfo, ValueRe
 use tokio::sync::Semaphore;
 
 use super::dialect::Sqlite;
-use super::pool::{Driver, Pool};
+use super::pool::{Driver, OneCall, Pool};
 use super::{Database, DbError, DbErrorKind, Dialect, PoolOptions, Row, Value};
 use crate::endpoint::{SqliteEndpoint, Synchronous};
 
@@ -139,6 +139,10 @@ impl Driver for SqliteDriver {
 
     fn begin_sql(&self, _idle_timeout: Duration) -> String {
         "BEGIN IMMEDIATE".to_owned()
+    }
+
+    fn one_call(&self) -> Option<OneCall> {
+        Some(OneCall::Script)
     }
 
     fn snapshot_sql(&self) -> &'static str {

@@ -46,7 +46,20 @@ fn what_may_read_much_is_not_applied_at_once() {
     ];
     for (line, (op, is_light)) in table.into_iter().enumerate() {
         let entries = next(&mvcc, op);
+        assert_eq!(mvcc.prepare_at_once(&entries).is_some(), is_light, "{line}");
         assert_eq!(mvcc.apply_at_once(&entries).is_some(), is_light, "{line}");
         assert_eq!(mvcc.applied_index() == entries[0].index, is_light, "{line}");
     }
+}
+
+#[test]
+fn a_commit_that_would_wait_or_is_stale_is_handed_back() {
+    let mvcc = Mvcc::open(Arc::new(MemEngine::new()), MvccConfig::default()).unwrap();
+    let [first, stale] = [1, 2].map(|bytes| mvcc.prepare_at_once(&next(&mvcc, put_of(bytes))).unwrap());
+    let busy = mvcc.applier.lock();
+    let Err(first) = mvcc.commit_at_once(first) else { panic!("applied without the lock") };
+    drop(busy);
+    assert!(mvcc.commit_at_once(*first).is_ok());
+    assert!(mvcc.commit_at_once(stale).is_err());
+    assert_eq!(mvcc.revision(), 2);
 }

@@ -23,6 +23,16 @@ pub(super) trait Hook: Send + Sync + 'static {
         Ok(())
     }
 
+    /// In place of [`Session::transact`]. By default every write takes its statements one by one.
+    async fn transact(
+        &self,
+        _sql: &str,
+        _args: &[Value],
+        _session: &mut dyn Session,
+    ) -> Result<Option<u64>, DbError> {
+        Ok(None)
+    }
+
     /// What is run in its place.
     fn instead(&self, sql: &str) -> String {
         sql.to_owned()
@@ -84,6 +94,10 @@ impl<H: Hook> Session for HookedSession<H> {
         let count = self.inner.execute(&self.hook.instead(sql), args).await?;
         self.hook.after(sql, 0).await?;
         Ok(count)
+    }
+
+    async fn transact(&mut self, sql: &str, args: &[Value]) -> Result<Option<u64>, DbError> {
+        self.hook.transact(sql, args, self.inner.as_mut()).await
     }
 
     async fn begin(&mut self) -> Result<(), DbError> {

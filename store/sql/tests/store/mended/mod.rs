@@ -9,6 +9,7 @@ mod foreign;
 mod hooks;
 mod leases;
 mod loaders;
+mod optimistic;
 mod resurrection;
 mod sessions;
 mod takeover;
