@@ -3,6 +3,7 @@
 //! Upstream: `k8s.io/apiserver/pkg/util/webhook`.
 
 mod front_proxy;
+mod tls;
 mod transport;
 
 use std::collections::HashMap;
@@ -16,16 +17,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use reqwest::Url;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::Value as Json;
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_strategy::core::service::IpFamily;
-use skiff_token::AnyCertificate;
 
 pub use front_proxy::FrontProxy;
+pub(crate) use tls::client_tls;
 use transport::Transport;
 
 use crate::cache::{Caches, ConversionClient};
@@ -361,37 +359,4 @@ fn client(
         builder = builder.resolve_to_addrs(host, &addresses);
     }
     builder.build().map(Transport::Direct).map_err(|error| error_chain(&error))
-}
-
-/// Verifies by a CA bundle, by the system's where that is empty, or not at all without one. `identity` is a client
-/// certificate and its key. All are PEM.
-pub(crate) fn client_tls(
-    ca: Option<&[u8]>,
-    identity: Option<(&[u8], &[u8])>,
-) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
-    let config = config.map_err(|error| error.to_string())?;
-    let config = match ca {
-        None => config.dangerous().with_custom_certificate_verifier(AnyCertificate::new(provider)),
-        Some(ca) => config.with_root_certificates(roots(ca)?),
-    };
-    let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
-    let own = |error: &dyn std::fmt::Display| format!("invalid client certificate of this server: {error}");
-    let chain = CertificateDer::pem_slice_iter(certificate);
-    let chain = chain.collect::<Result<Vec<_>, _>>().map_err(|error| own(&error))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| own(&error))?;
-    config.with_client_auth_cert(chain, key).map_err(|error| own(&error))
-}
-
-fn roots(ca_bundle: &[u8]) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    if ca_bundle.is_empty() {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    for certificate in CertificateDer::pem_slice_iter(ca_bundle) {
-        let certificate = certificate.map_err(|error| format!("invalid caBundle: {error}"))?;
-        roots.add(certificate).map_err(|error| format!("invalid caBundle: {error}"))?;
-    }
-    Ok(roots)
 }
