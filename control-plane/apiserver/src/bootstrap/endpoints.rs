@@ -80,7 +80,7 @@ impl ApiServer {
             if let Some(server) = self.own_endpoint() {
                 tokio::join!(
                     self.hold_lease(server, peers.subscribe()),
-                    self.monitor_peers(peers.subscribe())
+                    self.monitor_peers(server, peers.subscribe())
                 );
             }
         };

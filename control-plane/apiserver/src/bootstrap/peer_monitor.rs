@@ -5,6 +5,7 @@
 //! been prompt with this server's own renewals and reads; on one that is slow for all, leases just expire.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::{try_join, try_join_all};
@@ -59,12 +60,24 @@ impl Peer {
     }
 }
 
+/// Drops a revoked lease from `peers`; returns whether its address leaves the Service. It does not if the lease is
+/// left from a server that was killed and runs again, or if servers share the address of a load balancer.
+fn remove_lease(peers: &mut Vec<MasterLease>, revoked: MasterLease, own_address: SocketAddr) -> bool {
+    peers.retain(|lease| lease.id != revoked.id);
+    revoked.server != own_address && peers.iter().all(|lease| lease.server != revoked.server)
+}
+
 impl ApiServer {
     /// Runs until dropped. `leases` has those of the other servers.
-    pub(super) async fn monitor_peers(&self, mut leases: watch::Receiver<Vec<MasterLease>>) {
+    pub(super) async fn monitor_peers(
+        &self,
+        own_address: SocketAddr,
+        mut leases: watch::Receiver<Vec<MasterLease>>,
+    ) {
         let (storage, mut peers) = (&self.engine.storage, HashMap::<i64, Peer>::new());
         while leases.wait_for(|leases| !leases.is_empty()).await.is_ok() {
-            let mut monitored = leases.borrow().clone();
+            let mut remaining = leases.borrow().clone();
+            let mut monitored = remaining.clone();
             monitored.retain(|lease| lease.is_monitored);
             peers.retain(|id, _| monitored.iter().any(|lease| lease.id == *id));
             // Only a server that is an endpoint itself removes another.
@@ -76,13 +89,15 @@ impl ApiServer {
             let sample = try_join(storage.master_lease_age(own), try_join_all(ages));
             let Ok(sample) = timeout(SAMPLE_TIMEOUT, sample).await else { continue };
             let ((own_age, ages), now) = (sample.unwrap_or_default(), Instant::now());
-            for (MasterLease { id, server, .. }, age) in monitored.into_iter().zip(ages) {
+            for (lease, age) in monitored.into_iter().zip(ages) {
+                let MasterLease { id, server, .. } = lease;
                 let (Some(age), Some(own_age)) = (age, own_age) else { continue };
                 if peers.entry(id).or_insert_with(|| Peer::new(age, now)).has_failed(age, own_age, now) {
                     match storage.revoke_master_lease(id).await {
-                        Ok(()) => {
+                        Ok(()) if remove_lease(&mut remaining, lease, own_address) => {
                             tracing::warn!(%server, "removed an unresponsive server from the kubernetes Service")
                         }
+                        Ok(()) => tracing::debug!(%server, "revoked a stale master lease"),
                         Err(error) => tracing::debug!(%server, %error, "failed to revoke a master lease"),
                     }
                 }
@@ -104,6 +119,17 @@ mod tests {
         samples
             .find(|(second, age)| peer.has_failed(*age, 1, start + Duration::from_secs(*second)))
             .map(|found| found.0)
+    }
+
+    #[test]
+    fn the_old_lease_of_a_restarted_server_is_not_a_removed_server() {
+        let [own, peer] = [1_u8, 2].map(|host| SocketAddr::from(([192, 0, 2, host], 6443)));
+        let [own_old, peer_old, peer_new] = [(1, own), (2, peer), (3, peer)]
+            .map(|(id, server)| MasterLease { id, server, is_monitored: true });
+        assert!(!remove_lease(&mut vec![own_old], own_old, own));
+        let mut peers = vec![peer_old, peer_new];
+        assert!(!remove_lease(&mut peers, peer_old, own));
+        assert!(remove_lease(&mut peers, peer_new, own));
     }
 
     #[test]
