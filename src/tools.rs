@@ -14,7 +14,7 @@ use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 
 use crate::cli::server::{KUBECONFIG_COPY, SERVER};
-use crate::cli::{Request, Settings, file, k3s};
+use crate::cli::{Request, Settings, client, file};
 use crate::{USAGE, process};
 
 /// The shell's exit codes for a program that is not executable, and one that is not found.
@@ -118,7 +118,7 @@ impl ClusterPaths {
         // Other variables are for a server, and may be invalid.
         let environment = process::environment()
             .filter(|(name, _)| name.starts_with("SKIFF_CONFIG") || K3S_VARIABLES.contains(&name.as_str()));
-        k3s::warn_of_variables(&format!("skiff {tool}"), &K3S_VARIABLES);
+        client::warn_of_k3s_variables(&format!("skiff {tool}"), &K3S_VARIABLES);
         let settings = match Settings::parse_layers(&SERVER, [], environment) {
             Ok(Request::Run(settings)) => Some(settings),
             Err(problem) if given.is_none() && variable("KUBECONFIG").is_none() => {

@@ -10,10 +10,8 @@ use std::process::ExitCode;
 
 use self::config::Config;
 use crate::cli::agent::AGENT;
-use crate::cli::{Request, Settings, help};
-use skiff_telemetry::logging;
-
-use crate::{USAGE, etcd, process};
+use crate::cli::{Settings, daemon, help};
+use crate::process;
 
 /// The node's password, below [`node::Options::node_dir`].
 pub(crate) const PASSWORD_FILE: &str = "password";
@@ -29,35 +27,10 @@ pub(crate) fn check_settings(settings: &Settings) -> Result<(), String> {
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let settings = match Settings::parse_layers(&AGENT, arguments, process::environment()) {
-        Ok(Request::Run(settings)) => settings,
-        Ok(Request::Help) => {
-            print!("{}", help::agent());
-            return ExitCode::SUCCESS;
-        }
-        Ok(Request::Version) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Err(problem) => {
-            eprintln!("skiff agent: {problem}\nSee skiff agent --help.");
-            return ExitCode::from(USAGE);
-        }
-    };
-    let started = Config::from_settings(&settings).and_then(|config| {
-        logging::start(&config.log)?;
-        Ok(config)
-    });
-    match started {
-        Ok(config) => {
-            for warning in &config.warnings {
-                tracing::warn!("{warning}");
-            }
-            process::run(AGENT.command, process::Workers::Two, lifecycle::run(config))
-        }
-        Err(problem) => {
-            eprintln!("skiff agent: {problem}\nSee skiff agent --help.");
-            ExitCode::FAILURE
-        }
-    }
+    let parsed = Settings::parse_layers(&AGENT, arguments, process::environment());
+    daemon::main(&AGENT, help::agent, parsed, |settings| {
+        let config = Config::from_settings(settings)?;
+        daemon::start_logging(&config.log, &config.warnings)?;
+        Ok(process::run(AGENT.command, process::Workers::Two, lifecycle::run(config)))
+    })
 }

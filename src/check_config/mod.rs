@@ -39,7 +39,7 @@ pub(crate) fn command() -> Command {
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
-    crate::cli::k3s::warn_of_variables(COMMAND, &[]);
+    crate::cli::client::warn_of_k3s_variables(COMMAND, &[]);
     util::finish(COMMAND, run(&arguments.collect::<Vec<_>>()))
 }
 

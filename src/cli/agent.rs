@@ -1,10 +1,9 @@
 //! The flags of `skiff agent`, with K3s's names and defaults. Flags of unimplemented features are accepted
 //! without effect.
 
-use super::flag::{Flag, Group, Kind, Table};
+use super::flag::{Flag, Group, Kind, Table, off, on};
 use super::node;
 use super::server::CONFIG_FILE;
-use super::table::{off, on};
 
 use Group::{Cluster, Logging, Node};
 use Kind::{Bool, Int, List, Text};

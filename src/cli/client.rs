@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use super::flag::Table;
-use super::{Reader, Request, Settings};
+use super::{Reader, Request, Settings, k3s};
 use crate::{USAGE, etcd, process};
 
 /// Returns the settings and the positional arguments, and prints the warnings.
@@ -53,4 +53,16 @@ pub(crate) fn parse_flags(
 pub(crate) fn usage_error(table: &Table, problem: &dyn std::fmt::Display) -> ExitCode {
     eprintln!("{0}: {problem}\nSee {0} --help.", table.command);
     ExitCode::from(USAGE)
+}
+
+/// Names the `K3S_*` variables other than `honoured` on stderr, for a command without a flag table.
+pub(crate) fn warn_of_k3s_variables(command: &str, honoured: &[&str]) {
+    let is_ignored = |(name, text): &(String, String)| {
+        name.starts_with(k3s::PREFIX) && !text.is_empty() && !honoured.contains(&name.as_str())
+    };
+    let mut names: Vec<String> = process::environment().filter(is_ignored).map(|(name, _)| name).collect();
+    names.sort();
+    if !names.is_empty() {
+        eprintln!("{command}: these variables have no effect on it: {}", names.join(", "));
+    }
 }

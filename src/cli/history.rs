@@ -1,7 +1,6 @@
 //! The flags of `skiff history`.
 
-use super::flag::{Flag, Group, Kind, Table};
-use super::table::on;
+use super::flag::{Flag, Group, Kind, Table, on};
 use super::upkeep::{CONFIG, DATA_DIR, DEBUG, SERVER, TOKEN_OF_SERVERS};
 
 use Group::{Cluster, Server};

@@ -1,7 +1,6 @@
 //! The flags of `skiff kine`: kine's, with kine's defaults, and a few more.
 
-use super::flag::{Flag, Group, Kind, Table};
-use super::table::{off, on};
+use super::flag::{Flag, Group, Kind, Table, off, on};
 
 use Group::{Database, Limits, Logging, Security, Server};
 use Kind::{Bool, Choice, Duration, Int, Text};

@@ -1,30 +1,20 @@
-//! The command line: a flag table, and what is generated from it.
-//!
-//! The parser is custom: etcd's flags are Go's (`-name` as well as `--name`, booleans that never
-//! take the next argument), each flag is also an environment variable and a file key, and etcd
-//! ignores one source when it has the other. One table and a page of code express that more clearly
-//! than an adapted general parser.
+//! The command line: each command's flag table, and the help that is generated from it. The parser is [`skiff_flags`].
 
 pub(crate) mod agent;
 pub(crate) mod client;
-pub(crate) mod file;
-pub(crate) mod flag;
+pub(crate) mod daemon;
 pub(crate) mod help;
 pub(crate) mod history;
-pub(crate) mod k3s;
 pub(crate) mod kine;
-mod layer_files;
-mod layers;
-mod nearest;
 mod node;
 pub(crate) mod server;
-mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;
 pub(crate) mod table;
+#[cfg(test)]
+mod tests;
 pub(crate) mod upkeep;
-pub(crate) mod value;
 
-pub(crate) use layers::Reader;
-pub(crate) use nearest::nearest;
-pub(crate) use settings::{Origin, Request, Settings};
+pub(crate) use skiff_flags::{
+    Origin, Reader, Request, Settings, UsageError, file, flag, k3s, nearest, value,
+};

@@ -1,9 +1,8 @@
 //! The flags of a node, which `skiff server` and `skiff agent` share: K3s's, with K3s's defaults.
 
-use super::flag::Flag;
 use super::flag::Group::Node;
 use super::flag::Kind::{Bool, List, Strings, Text};
-use super::table::{off, on};
+use super::flag::{Flag, off, on};
 
 const NO_VPN: &str =
     "Skiff does not start a VPN; start it separately and name its interface in --flannel-iface";

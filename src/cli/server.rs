@@ -1,8 +1,7 @@
 //! The flags of `skiff server`, with K3s's names and defaults. A flag of an unimplemented feature is accepted
 //! without effect if that is harmless, and otherwise refused by name.
 
-use super::flag::{Effect, Flag, Group, Kind, Table};
-use super::table::{off, on};
+use super::flag::{Effect, Flag, Group, Kind, Table, off, on};
 use super::{node, snapshots};
 
 use Group::{Cluster, Components, Database, Logging, Network, Node, Server};

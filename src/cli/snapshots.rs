@@ -1,9 +1,8 @@
 //! Snapshot flags: K3s's, with K3s's defaults, plus our own. `skiff server` and `skiff
 //! etcd-snapshot` share the storage flags; the latter also accepts K3s's shorter names.
 
-use super::flag::{Flag, Group, Kind, Table};
+use super::flag::{Flag, Group, Kind, Table, off, on};
 use super::server::CONFIG_FILE;
-use super::table::{off, on};
 
 use Group::{Cluster, Logging, Server, Snapshots};
 use Kind::{Bool, Choice, Duration, Int, List, Text};

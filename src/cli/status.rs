@@ -1,7 +1,6 @@
 //! The flags of `skiff status`.
 
-use super::flag::{Flag, Group, Kind, Table};
-use super::table::on;
+use super::flag::{Flag, Group, Kind, Table, on};
 use super::upkeep::{CONFIG, DEBUG};
 
 use Group::{Cluster, Server};

@@ -3,53 +3,7 @@
 //!
 //! Every default is defined only here.
 
-use super::flag::{Effect, Flag, Group, Kind, Table};
-
-const BASE: Flag = Flag {
-    name: "",
-    kind: Kind::Text,
-    default: "",
-    group: Group::Member,
-    help: "",
-    aliases: &[],
-    file_key: None,
-    effect: Effect::Applies,
-    variable: None,
-};
-
-/// Builds a flag that applies.
-pub(super) const fn on(
-    group: Group,
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    help: &'static str,
-) -> Flag {
-    Flag { name, kind, default, group, help, ..BASE }
-}
-
-/// Builds a flag that is accepted without effect.
-pub(super) const fn off(name: &'static str, kind: Kind, default: &'static str, why: &'static str) -> Flag {
-    Flag { name, kind, default, group: Group::Compatibility, help: why, effect: Effect::Ignored(why), ..BASE }
-}
-
-impl Flag {
-    pub(super) const fn or(self, aliases: &'static [&'static str]) -> Flag {
-        Flag { aliases, ..self }
-    }
-
-    pub(super) const fn variable(self, name: &'static str) -> Flag {
-        Flag { variable: Some(name), ..self }
-    }
-
-    const fn file(self, key: &'static str) -> Flag {
-        Flag { file_key: Some(key), ..self }
-    }
-
-    const fn ignored(self, why: &'static str) -> Flag {
-        Flag { effect: Effect::Ignored(why), ..self }
-    }
-}
+use super::flag::{Flag, Group, Kind, Table, off, on};
 
 const NO_BBOLT: &str = "the storage backend is RocksDB, not bbolt";
 const NO_DISCOVERY: &str = "discovery is not supported; list the members in --initial-cluster";

@@ -1,8 +1,7 @@
 //! The flags of `skiff node`, `skiff token`, `skiff certificate` and `skiff secrets-encrypt`.
 
-use super::flag::{Flag, Group, Kind, Table};
+use super::flag::{Flag, Group, Kind, Table, off, on};
 use super::server::CONFIG_FILE;
-use super::table::{off, on};
 
 use Group::{Cluster, Logging, Server};
 use Kind::{Bool, Choice, Duration, Int, List, Text};

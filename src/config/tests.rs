@@ -1,8 +1,9 @@
 use super::*;
 use crate::cli::Request;
+use crate::cli::table::ETCD;
 
 fn config(arguments: &[&str]) -> Result<Config, String> {
-    match Settings::parse(arguments.iter().map(|a| (*a).to_owned()), []) {
+    match Settings::parse(&ETCD, arguments.iter().map(|a| (*a).to_owned()), []) {
         Ok(Request::Run(settings)) => Config::from_settings(&settings),
         other => panic!("{other:?}"),
     }

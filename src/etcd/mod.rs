@@ -9,11 +9,10 @@ use std::process::ExitCode;
 pub(crate) use lifecycle::Running;
 pub(crate) use member::node_config;
 
-use crate::cli::{Request, Settings, help};
+use crate::cli::table::ETCD;
+use crate::cli::{Settings, daemon, help};
 use crate::config::Config;
-use skiff_telemetry::logging;
-
-use crate::{USAGE, process, util};
+use crate::{process, util};
 
 /// What `--version` prints: the etcd release whose API is served first, since
 /// scripts look for it there.
@@ -34,35 +33,10 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if arguments.next_if(|word| word == "util").is_some() {
         return util::main(arguments);
     }
-    let settings = match Settings::parse(arguments, process::environment()) {
-        Ok(Request::Run(settings)) => settings,
-        Ok(Request::Help) => {
-            print!("{}", help::etcd());
-            return ExitCode::SUCCESS;
-        }
-        Ok(Request::Version) => {
-            print!("{}", version());
-            return ExitCode::SUCCESS;
-        }
-        Err(problem) => {
-            eprintln!("skiff etcd: {problem}\nSee skiff etcd --help.");
-            return ExitCode::from(USAGE);
-        }
-    };
-    let started = Config::from_settings(&settings).and_then(|config| {
-        logging::start(&config.log)?;
-        Ok(config)
-    });
-    match started {
-        Ok(config) => {
-            for warning in &config.warnings {
-                tracing::warn!("{warning}");
-            }
-            process::run("skiff etcd", process::Workers::AllButOne, lifecycle::run(config))
-        }
-        Err(problem) => {
-            eprintln!("skiff etcd: {problem}\nSee skiff etcd --help.");
-            ExitCode::FAILURE
-        }
-    }
+    let parsed = Settings::parse(&ETCD, arguments, process::environment());
+    daemon::main(&ETCD, help::etcd, parsed, |settings| {
+        let config = Config::from_settings(settings)?;
+        daemon::start_logging(&config.log, &config.warnings)?;
+        Ok(process::run(ETCD.command, process::Workers::AllButOne, lifecycle::run(config)))
+    })
 }

@@ -199,7 +199,7 @@ mod tests {
     use crate::cli::kine::KINE;
 
     fn config(arguments: &[&str]) -> Result<Config, String> {
-        match Settings::parse_for(&KINE, arguments.iter().map(|a| (*a).to_owned()), []) {
+        match Settings::parse(&KINE, arguments.iter().map(|a| (*a).to_owned()), []) {
             Ok(Request::Run(settings)) => Config::from_settings(&settings),
             other => panic!("{other:?}"),
         }

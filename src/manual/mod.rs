@@ -55,7 +55,7 @@ fn man_command() -> Command {
 
 /// Runs `skiff completion`.
 pub(crate) fn completion(arguments: impl Iterator<Item = String>) -> ExitCode {
-    crate::cli::k3s::warn_of_variables("skiff completion", &[]);
+    crate::cli::client::warn_of_k3s_variables("skiff completion", &[]);
     let run = |args: CompletionArgs| match args.install {
         true => output::print(&args.shell.install()?),
         false => output::print(&args.shell.script()),

@@ -10,6 +10,7 @@ use skiff_control_plane::reset::drill::{Drill, data_dir};
 use skiff_store_tools::etcdutl::ScratchDir;
 
 use super::reset::member_builder;
+use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::Config as EtcdConfig;
 use crate::etcd::Running;
@@ -41,7 +42,7 @@ fn settings(data_dir: &Path, sockets: &Path) -> Result<EtcdConfig, String> {
         "--advertise-client-urls=http://localhost:2379".to_owned(),
         "--initial-cluster-token=drill".to_owned(),
     ];
-    match Settings::parse(flags, []) {
+    match Settings::parse(&ETCD, flags, []) {
         Ok(Request::Run(settings)) => EtcdConfig::from_settings(&settings),
         _ => Err("invalid configuration for the restored member".to_owned()),
     }

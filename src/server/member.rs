@@ -8,6 +8,7 @@ use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::supervisor::JoinedMember;
 
 use super::config::Config;
+use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::{CacheSizes, Config as EtcdConfig};
 
@@ -75,7 +76,7 @@ pub(super) fn settings(
         0 => problem,
         _ => format!("invalid embedded datastore configuration (check --etcd-arg): {problem}"),
     };
-    match Settings::parse(own.chain(extra_args.clone()), []) {
+    match Settings::parse(&ETCD, own.chain(extra_args.clone()), []) {
         Ok(Request::Run(settings)) => {
             let config = EtcdConfig::from_settings(&settings).map_err(invalid)?;
             let memory_bytes = skiff_kube::memory::limit();

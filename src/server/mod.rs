@@ -26,54 +26,28 @@ mod vip;
 
 use std::process::ExitCode;
 
-use self::config::Config;
-use crate::cli::server::SERVER;
-use crate::cli::{Request, Settings, help};
 use skiff_control_plane::k3s_datastore;
-use skiff_telemetry::logging;
 use skiff_tls::proxy;
 
-use crate::{USAGE, etcd, process};
+use self::config::Config;
+use crate::cli::server::SERVER;
+use crate::cli::{Settings, daemon, help};
+use crate::process;
 
 /// Runs the command with these arguments.
 pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
-    let settings = match Settings::parse_layers(&SERVER, arguments, process::environment()) {
-        Ok(Request::Run(settings)) => settings,
-        Ok(Request::Help) => {
-            print!("{}", help::server());
-            return ExitCode::SUCCESS;
-        }
-        Ok(Request::Version) => {
-            print!("{}", etcd::version());
-            return ExitCode::SUCCESS;
-        }
-        Err(problem) => {
-            eprintln!("skiff server: {problem}\nSee skiff server --help.");
-            return ExitCode::from(USAGE);
-        }
-    };
-    let started = Config::from_settings(&settings).and_then(|config| {
+    let parsed = Settings::parse_layers(&SERVER, arguments, process::environment());
+    daemon::main(&SERVER, help::server, parsed, |settings| {
+        let config = Config::from_settings(settings)?;
         k3s_datastore::check_data_dir(&config.layout, config.datastore.is_some())?;
         vip::check(&config).map_err(|error| error.to_string())?;
-        logging::start(&config.log)?;
-        Ok(config)
-    });
-    match started {
-        Ok(config) => {
-            let skiff_agent::NodeSettings { cluster, network } = &config.cluster;
-            proxy::exempt_cluster(proxy::cluster_entries(
-                &cluster.cluster_domain,
-                &cluster.cluster_cidr,
-                &network.service_cidr,
-            ));
-            for warning in &config.warnings {
-                tracing::warn!("{warning}");
-            }
-            process::run(SERVER.command, process::Workers::EachCore, lifecycle::run(config))
-        }
-        Err(problem) => {
-            eprintln!("skiff server: {problem}\nSee skiff server --help.");
-            ExitCode::FAILURE
-        }
-    }
+        daemon::start_logging(&config.log, &config.warnings)?;
+        let skiff_agent::NodeSettings { cluster, network } = &config.cluster;
+        proxy::exempt_cluster(proxy::cluster_entries(
+            &cluster.cluster_domain,
+            &cluster.cluster_cidr,
+            &network.service_cidr,
+        ));
+        Ok(process::run(SERVER.command, process::Workers::EachCore, lifecycle::run(config)))
+    })
 }

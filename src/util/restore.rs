@@ -6,6 +6,7 @@ use skiff_raft::node::NodeConfig;
 use skiff_raft::offline::Restored;
 use skiff_store_tools::etcdutl::{CreateError, create_data_dir};
 
+use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::Config;
 use crate::etcd::node_config;
@@ -39,7 +40,7 @@ impl MemberArgs {
         ];
         let flags = flags.iter().filter(|(_, text)| !text.is_empty());
         let flags: Vec<String> = flags.map(|(name, text)| format!("--{name}={text}")).collect();
-        match Settings::parse(flags, []).map_err(|error| error.to_string())? {
+        match Settings::parse(&ETCD, flags, []).map_err(|error| error.to_string())? {
             Request::Run(settings) => Ok(node_config(&Config::from_settings(&settings)?)),
             _ => Err("invalid member flags".to_owned()),
         }

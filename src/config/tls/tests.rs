@@ -11,12 +11,13 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::cli::Request;
+use crate::cli::table::ETCD;
 
 fn from_flags(files: &KeyFiles, flags: &[&str]) -> Result<TlsOptions, String> {
     let (cert, key) = (files.cert.display(), files.key.display());
     let arguments = [format!("--cert-file={cert}"), format!("--key-file={key}")];
     let arguments = arguments.into_iter().chain(flags.iter().map(|flag| (*flag).to_owned()));
-    match Settings::parse(arguments, []) {
+    match Settings::parse(&ETCD, arguments, []) {
         Ok(Request::Run(settings)) => for_clients(&settings),
         other => panic!("{other:?}"),
     }
@@ -122,7 +123,9 @@ fn names_and_hosts_cannot_both_be_asked_for() {
         "--peer-cert-allowed-cn=b",
         "--peer-cert-allowed-hostname=c",
     ];
-    let Ok(Request::Run(settings)) = Settings::parse(arguments.map(str::to_owned), []) else { panic!() };
+    let Ok(Request::Run(settings)) = Settings::parse(&ETCD, arguments.map(str::to_owned), []) else {
+        panic!()
+    };
     let error = for_peers(&settings).unwrap_err();
     assert!(error.contains("AllowedCNs and AllowedHostnames are mutually exclusive"), "{error}");
 }

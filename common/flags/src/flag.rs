@@ -2,7 +2,7 @@
 
 /// The shape of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Any text.
     Text,
     /// `--flag`, `--flag=false`; as Go's flags, it never takes the next argument.
@@ -22,7 +22,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The word for a value in `--help`.
-    pub(crate) fn placeholder(self) -> &'static str {
+    pub fn placeholder(self) -> &'static str {
         match self {
             Kind::Text | Kind::Strings => "TEXT",
             Kind::Bool => "BOOL",
@@ -36,7 +36,7 @@ impl Kind {
 
 /// A flag's effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// It is honoured.
     Applies,
     /// Accepted with a warning that gives this reason.
@@ -47,7 +47,7 @@ pub(crate) enum Effect {
 
 /// A heading of `--help`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Group {
+pub enum Group {
     /// The client listener.
     Server,
     /// The database.
@@ -84,7 +84,7 @@ pub(crate) enum Group {
 
 impl Group {
     /// All groups, in the order `--help` shows them.
-    pub(crate) const ALL: [Group; 16] = [
+    pub const ALL: [Group; 16] = [
         Group::Server,
         Group::Database,
         Group::Snapshots,
@@ -104,7 +104,7 @@ impl Group {
     ];
 
     /// The heading.
-    pub(crate) fn title(self) -> &'static str {
+    pub fn title(self) -> &'static str {
         match self {
             Group::Server => "Server",
             Group::Database => "Database",
@@ -129,49 +129,97 @@ impl Group {
 /// A flag of a command; also an environment variable, and with `skiff etcd` a
 /// key of the file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flag {
+pub struct Flag {
     /// The name, without dashes.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The shape of the value.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// The default, as one would type it.
-    pub(crate) default: &'static str,
+    pub default: &'static str,
     /// Its `--help` heading.
-    pub(crate) group: Group,
+    pub group: Group,
     /// One sentence.
-    pub(crate) help: &'static str,
+    pub help: &'static str,
     /// Aliases: etcd's older names.
-    pub(crate) aliases: &'static [&'static str],
+    pub aliases: &'static [&'static str],
     /// Key in the file where it is not the name: `section.key`.
-    pub(crate) file_key: Option<&'static str>,
+    pub file_key: Option<&'static str>,
     /// Its effect.
-    pub(crate) effect: Effect,
+    pub effect: Effect,
     /// Another program's environment variable, used as a last resort.
-    pub(crate) variable: Option<&'static str>,
+    pub variable: Option<&'static str>,
+}
+
+const BASE: Flag = Flag {
+    name: "",
+    kind: Kind::Text,
+    default: "",
+    group: Group::Member,
+    help: "",
+    aliases: &[],
+    file_key: None,
+    effect: Effect::Applies,
+    variable: None,
+};
+
+/// Builds a flag that applies.
+pub const fn on(
+    group: Group,
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    help: &'static str,
+) -> Flag {
+    Flag { name, kind, default, group, help, ..BASE }
+}
+
+/// Builds a flag that is accepted without effect.
+pub const fn off(name: &'static str, kind: Kind, default: &'static str, why: &'static str) -> Flag {
+    Flag { name, kind, default, group: Group::Compatibility, help: why, effect: Effect::Ignored(why), ..BASE }
 }
 
 impl Flag {
+    /// With these other spellings.
+    pub const fn or(self, aliases: &'static [&'static str]) -> Flag {
+        Flag { aliases, ..self }
+    }
+
+    /// With another program's environment variable.
+    pub const fn variable(self, name: &'static str) -> Flag {
+        Flag { variable: Some(name), ..self }
+    }
+
+    /// With its key in etcd's config file.
+    pub const fn file(self, key: &'static str) -> Flag {
+        Flag { file_key: Some(key), ..self }
+    }
+
+    /// Without effect, for this reason.
+    pub const fn ignored(self, why: &'static str) -> Flag {
+        Flag { effect: Effect::Ignored(why), ..self }
+    }
+
     /// True for the flag's own name and its other spellings.
-    pub(crate) fn answers_to(&self, name: &str) -> bool {
+    pub fn answers_to(&self, name: &str) -> bool {
         self.name == name || self.aliases.contains(&name)
     }
 }
 
 /// All flags of a command.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     /// The command, as one types it.
-    pub(crate) command: &'static str,
+    pub command: &'static str,
     /// The prefix of its environment variables.
-    pub(crate) prefix: &'static str,
+    pub prefix: &'static str,
     /// The flags.
-    pub(crate) flags: &'static [Flag],
+    pub flags: &'static [Flag],
 }
 
 impl Table {
     /// The flag of a name or another spelling. `experimental-` before a flag's
     /// name is understood too.
-    pub(crate) fn find(&self, name: &str) -> Option<&'static Flag> {
+    pub fn find(&self, name: &str) -> Option<&'static Flag> {
         self.flags.iter().find(|f| f.answers_to(name)).or_else(|| {
             name.strip_prefix("experimental-").and_then(|plain| self.flags.iter().find(|f| f.name == plain))
         })
@@ -179,7 +227,7 @@ impl Table {
 
     /// The environment variable of a spelling: the prefix and the spelling in
     /// capitals.
-    pub(crate) fn env_name(&self, spelling: &str) -> String {
+    pub fn env_name(&self, spelling: &str) -> String {
         format!("{}{}", self.prefix, spelling.to_ascii_uppercase().replace('-', "_"))
     }
 }

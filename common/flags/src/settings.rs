@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::file;
-use super::flag::{Effect, Flag, Kind, Table};
-use super::nearest::nearest;
-use super::table::ETCD;
-use super::value;
+use crate::file;
+use crate::flag::{Effect, Flag, Kind, Table};
+use crate::nearest::nearest;
+use crate::value;
 
 /// Why a command line cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum UsageError {
+pub enum UsageError {
     /// An unknown flag.
     #[error("unknown flag --{name}{}", hint(suggestion.as_deref()))]
     UnknownFlag {
@@ -56,7 +55,7 @@ pub(crate) enum UsageError {
 }
 
 /// Separates the values of a repeatable flag.
-pub(super) const SEPARATOR: &str = "\n";
+pub(crate) const SEPARATOR: &str = "\n";
 
 fn hint(suggestion: Option<&str>) -> String {
     suggestion.map(|name| format!("; did you mean --{name}?")).unwrap_or_default()
@@ -64,7 +63,7 @@ fn hint(suggestion: Option<&str>) -> String {
 
 /// A parsed command line.
 #[derive(Debug)]
-pub(crate) enum Request {
+pub enum Request {
     /// Run with these settings.
     Run(Settings),
     /// Print the help and exit.
@@ -75,35 +74,29 @@ pub(crate) enum Request {
 
 /// Where a setting comes from; a later one overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Origin {
+pub enum Origin {
+    /// The config file or a drop-in.
     File,
+    /// An environment variable.
     Environment,
+    /// A flag.
     CommandLine,
 }
 
 /// Values by flag name, and warnings to log once there is a logger.
 #[derive(Debug, Clone)]
-pub(crate) struct Settings {
+pub struct Settings {
     table: &'static Table,
     values: BTreeMap<&'static str, String>,
     /// Of settings that were read in layers.
-    pub(super) origins: BTreeMap<&'static str, Origin>,
+    pub(crate) origins: BTreeMap<&'static str, Origin>,
     /// Warnings, in the order they came up.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Settings {
-    /// Reads arguments (without the program's name) and environment of
-    /// `skiff etcd`.
-    pub(crate) fn parse(
-        arguments: impl IntoIterator<Item = String>,
-        environment: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<Request, UsageError> {
-        Settings::parse_for(&ETCD, arguments, environment)
-    }
-
-    /// The same for the command of any table.
-    pub(crate) fn parse_for(
+    /// Reads arguments (without the program's name) and environment, as etcd does.
+    pub fn parse(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -158,7 +151,7 @@ impl Settings {
         Ok((Request::Run(settings), words))
     }
 
-    pub(super) fn new(table: &'static Table) -> Settings {
+    pub(crate) fn new(table: &'static Table) -> Settings {
         Settings { table, values: BTreeMap::new(), origins: BTreeMap::new(), warnings: Vec::new() }
     }
 
@@ -174,7 +167,7 @@ impl Settings {
         }
         settings.warnings.extend(file::repeated_keys(&text, path));
         for (key, text) in file::entries(&text).map_err(problem)? {
-            match file::flag_of(&key) {
+            match file::flag_of(given.table, &key) {
                 Some(flag) => {
                     let text = file::normalize(flag, text);
                     settings.set(flag, text, &format!("key {key} in {path}"))?;
@@ -216,7 +209,7 @@ impl Settings {
         Ok(())
     }
 
-    pub(super) fn set(&mut self, flag: &'static Flag, text: String, place: &str) -> Result<(), UsageError> {
+    pub(crate) fn set(&mut self, flag: &'static Flag, text: String, place: &str) -> Result<(), UsageError> {
         if let Err(problem) = value::check(flag.kind, &text) {
             return Err(UsageError::InvalidValue { place: place.to_owned(), value: text, problem });
         }
@@ -225,7 +218,7 @@ impl Settings {
     }
 
     /// Warns of flags without effect; refuses those that must not be ignored.
-    pub(super) fn check_effects(&mut self) -> Result<(), UsageError> {
+    pub(crate) fn check_effects(&mut self) -> Result<(), UsageError> {
         for flag in self.table.flags.iter().filter(|flag| self.values.contains_key(flag.name)) {
             match flag.effect {
                 Effect::Applies => {}
@@ -242,29 +235,29 @@ impl Settings {
     }
 
     /// The table of its command.
-    pub(crate) fn table(&self) -> &'static Table {
+    pub fn table(&self) -> &'static Table {
         self.table
     }
 
     /// True if the setting was given by any source.
-    pub(crate) fn given(&self, name: &str) -> bool {
+    pub fn given(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
     /// Replaces the default of a flag by one that is derived from other flags.
-    pub(crate) fn derive_default(&mut self, name: &str, text: String) {
+    pub fn derive_default(&mut self, name: &str, text: String) {
         if let Some(flag) = self.table.find(name) {
             self.values.entry(flag.name).or_insert(text);
         }
     }
 
     /// The layer that gave a setting; none for a default, or another program's variable.
-    pub(crate) fn origin(&self, name: &str) -> Option<Origin> {
+    pub fn origin(&self, name: &str) -> Option<Origin> {
         self.origins.get(name).copied()
     }
 
     /// The value of a flag, or its default. Only for names in the table.
-    pub(crate) fn text(&self, name: &str) -> &str {
+    pub fn text(&self, name: &str) -> &str {
         match self.values.get(name) {
             Some(text) => text,
             None => {
@@ -275,40 +268,36 @@ impl Settings {
     }
 
     /// The value of a boolean flag.
-    pub(crate) fn bool(&self, name: &str) -> bool {
+    pub fn bool(&self, name: &str) -> bool {
         // Checked when it was set.
         value::bool(self.text(name)).unwrap_or_default()
     }
 
     /// The value of a number flag.
-    pub(crate) fn int(&self, name: &str) -> i64 {
+    pub fn int(&self, name: &str) -> i64 {
         value::int(self.text(name)).unwrap_or_default()
     }
 
     /// The value of a duration flag.
-    pub(crate) fn duration(&self, name: &str) -> Duration {
+    pub fn duration(&self, name: &str) -> Duration {
         value::duration(self.text(name)).unwrap_or_default()
     }
 
     /// The value of a list flag.
-    pub(crate) fn list(&self, name: &str) -> Vec<String> {
+    pub fn list(&self, name: &str) -> Vec<String> {
         value::list(self.text(name))
     }
 
     /// The values of a flag that may be given several times.
-    pub(crate) fn strings(&self, name: &str) -> Vec<String> {
+    pub fn strings(&self, name: &str) -> Vec<String> {
         self.text(name).split(SEPARATOR).filter(|text| !text.is_empty()).map(str::to_owned).collect()
     }
 }
 
-pub(super) fn unknown(table: &'static Table, name: &str) -> UsageError {
+pub(crate) fn unknown(table: &'static Table, name: &str) -> UsageError {
     let names = table.flags.iter().flat_map(|f| std::iter::once(f.name).chain(f.aliases.iter().copied()));
     UsageError::UnknownFlag {
         name: name.to_owned(),
         suggestion: nearest(name, names.chain(["help", "version"])),
     }
 }
-
-#[cfg(test)]
-#[path = "settings_tests.rs"]
-mod tests;

@@ -4,25 +4,24 @@
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::{text, yaml};
 
-use super::flag::{Flag, Kind};
-use super::table::ETCD;
+use crate::flag::{Flag, Kind, Table};
 
 /// Largest file that is read as YAML, in bytes.
 const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Reads a file up to the size limit; it may be an endless device.
-pub(crate) fn read(path: &str) -> Result<String, String> {
+pub fn read(path: &str) -> Result<String, String> {
     text::read(path, MAX_FILE_BYTES).map_err(|error| format!("failed to read: {error}"))
 }
 
 /// The file's entries: key (`section.key` inside a section) and value as text; a
 /// list is separated by commas.
-pub(crate) fn entries(text: &str) -> Result<Vec<(String, String)>, String> {
+pub fn entries(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(lists(text)?.into_iter().map(|(key, values)| (key, values.join(","))).collect())
 }
 
 /// The same with the items of a list apart; a plain value is a list of one.
-pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
+pub fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
     let (root, _) = yaml::parse_with(text, resolve)
         .map_err(|error| format!("invalid YAML in line {}: {}", error.line(), error.problem()))?;
     let mut entries = Vec::new();
@@ -46,7 +45,7 @@ pub(crate) fn lists(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
 }
 
 /// A warning for each key that a file repeats. As in K3s and etcd, the last value counts.
-pub(crate) fn repeated_keys(text: &str, path: &str) -> Vec<String> {
+pub fn repeated_keys(text: &str, path: &str) -> Vec<String> {
     let report = yaml::parse_with(text, resolve).ok().and_then(|(_, report)| report).unwrap_or_default();
     report.lines().skip(1).map(|line| format!("{path}: {}; the last value counts", line.trim())).collect()
 }
@@ -65,7 +64,7 @@ fn resolve(text: String) -> Node {
 }
 
 /// The value of a flag, with YAML 1.1's other words for true and false replaced if it is a boolean.
-pub(crate) fn boolean(flag: &Flag, text: String) -> String {
+pub fn boolean(flag: &Flag, text: String) -> String {
     match (flag.kind, text.to_lowercase().as_str()) {
         (Kind::Bool, "y" | "yes" | "on") => true.to_string(),
         (Kind::Bool, "n" | "no" | "off") => false.to_string(),
@@ -95,18 +94,14 @@ fn scalar(value: Node) -> Option<String> {
 }
 
 /// The flag a key stands for: its place in a section, or its name.
-pub(crate) fn flag_of(key: &str) -> Option<&'static Flag> {
-    ETCD.flags.iter().find(|flag| flag.file_key == Some(key)).or_else(|| ETCD.find(key))
+pub fn flag_of(table: &Table, key: &str) -> Option<&'static Flag> {
+    table.flags.iter().find(|flag| flag.file_key == Some(key)).or_else(|| table.find(key))
 }
 
 /// Durations are numbers of nanoseconds in etcd's files.
-pub(crate) fn normalize(flag: &Flag, text: String) -> String {
+pub fn normalize(flag: &Flag, text: String) -> String {
     match flag.kind {
         Kind::Duration if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) => text + "ns",
         _ => boolean(flag, text),
     }
 }
-
-#[cfg(test)]
-#[path = "file_tests.rs"]
-mod tests;

@@ -1,5 +1,6 @@
-use super::*;
 use crate::cli::agent::AGENT;
+use crate::cli::flag::Table;
+use crate::cli::k3s::{GlobalFlags, VARIABLES};
 use crate::cli::server::SERVER;
 use crate::cli::snapshots::ETCD_SNAPSHOT;
 use crate::cli::upkeep::{CERTIFICATE, ROTATE_CA, SECRETS_ENCRYPT, TOKEN};

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use skiff_store::conformance::fuzz::mutated;
 
-use super::*;
+use crate::cli::file::{entries, flag_of, normalize, read, repeated_keys};
+use crate::cli::flag::Flag;
+use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::Config;
 
@@ -65,7 +67,7 @@ fn a_file_reads_the_same_however_an_editor_saved_it() {
 
 #[test]
 fn yes_and_no_are_booleans_only_for_boolean_flags() {
-    let value = |key, text: &str| normalize(flag_of(key).unwrap(), text.to_owned());
+    let value = |key, text: &str| normalize(flag_of(&ETCD, key).unwrap(), text.to_owned());
     assert_eq!(
         [value("enable-pprof", "Yes"), value("enable-pprof", "off"), value("name", "no")],
         ["true", "false", "no"]
@@ -102,7 +104,7 @@ proptest! {
         let changed = mutated(at.get(&corpus).1.as_bytes(), seed);
         for text in [String::from_utf8_lossy(&changed).into_owned(), other] {
             for (key, value) in entries(&text).unwrap_or_default() {
-                if let Some(flag) = flag_of(&key) {
+                if let Some(flag) = flag_of(&ETCD, &key) {
                     let _ = crate::cli::value::check(flag.kind, &normalize(flag, value));
                 }
             }
@@ -123,7 +125,7 @@ proptest! {
         });
         let arguments: Vec<String> = arguments.filter(|text| !text.contains("config-file")).collect();
         let environment = variables.iter().map(|(at, value)| (ETCD.env_name(at.get(&usable).name), value.clone()));
-        if let Ok(Request::Run(settings)) = Settings::parse(arguments, environment) {
+        if let Ok(Request::Run(settings)) = Settings::parse(&ETCD, arguments, environment) {
             let _ = Config::from_settings(&settings);
         }
     }

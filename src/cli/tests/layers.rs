@@ -1,5 +1,5 @@
-use super::*;
 use crate::cli::server::SERVER;
+use crate::cli::{Request, Settings, UsageError};
 
 fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, UsageError> {
     let arguments = arguments.iter().map(|text| (*text).to_owned());
@@ -11,7 +11,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, U
 }
 
 /// A directory with a config file and its drop-ins.
-fn folder(config: &str, drop_ins: &[(&str, &str)]) -> (tempfile::TempDir, String) {
+fn config_dir(config: &str, drop_ins: &[(&str, &str)]) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("config.yaml");
     std::fs::write(&path, config).unwrap();
@@ -26,7 +26,7 @@ fn folder(config: &str, drop_ins: &[(&str, &str)]) -> (tempfile::TempDir, String
 
 #[test]
 fn files_add_up_in_the_order_of_their_names() {
-    let (_dir, config) = folder(
+    let (_dir, config) = config_dir(
         "token: first\nnode-name: a\ntls-san: [one, two]\ndebug: true\netcd-arg:\n- a=1,2\n- b=3\n",
         &[
             ("20-b.yaml", "tls-san+: four\nnode-name: c\n"),
@@ -45,7 +45,7 @@ fn files_add_up_in_the_order_of_their_names() {
 
 #[test]
 fn the_command_line_wins_over_the_environment_and_that_over_files() {
-    let (_dir, config) = folder("node-name: file\ntls-san: [file]\nserver: https://file:6443\n", &[]);
+    let (_dir, config) = config_dir("node-name: file\ntls-san: [file]\nserver: https://file:6443\n", &[]);
     let environment =
         [("SKIFF_NODE_NAME", "env"), ("SKIFF_URL", "https://env:6443"), ("SKIFF_BUILD_DIR", "x")];
     let settings =
@@ -64,7 +64,7 @@ fn arguments_with_commas_stay_whole() {
 
 #[test]
 fn unknown_keys_warn_and_unknown_flags_do_not_pass() {
-    let (_dir, config) = folder("no-such-thing: 1\n", &[]);
+    let (_dir, config) = config_dir("no-such-thing: 1\n", &[]);
     let settings = parse(&[&config], &[]).unwrap();
     assert!(settings.warnings[0].contains("no-such-thing"), "{:?}", settings.warnings);
     let error = parse(&["--tls-sam=a"], &[]).unwrap_err().to_string();
@@ -83,11 +83,11 @@ fn what_is_refused_is_named_with_the_reason() {
 
 #[test]
 fn a_file_that_cannot_be_used_is_named() {
-    let (dir, config) = folder("- a list\n", &[]);
+    let (dir, config) = config_dir("- a list\n", &[]);
     assert!(parse(&[&config], &[]).unwrap_err().to_string().contains("config.yaml"));
     let missing = format!("--config={}", dir.path().join("none.yaml").display());
     assert!(parse(&[&missing], &[]).unwrap_err().to_string().contains("not found"));
-    let (_dir, config) = folder("https-listen-port: many\n", &[]);
+    let (_dir, config) = config_dir("https-listen-port: many\n", &[]);
     let error = parse(&[&config], &[]).unwrap_err().to_string();
     assert!(error.contains("key https-listen-port") && error.contains("not an integer"), "{error}");
 }
@@ -96,6 +96,6 @@ fn a_file_that_cannot_be_used_is_named() {
 fn variables_of_other_programs_count_last() {
     let environment = [("AWS_ACCESS_KEY_ID", "theirs")];
     assert_eq!(parse(&[], &environment).unwrap().text("etcd-s3-access-key"), "theirs");
-    let (_dir, config) = folder("etcd-s3-access-key: file\n", &[]);
+    let (_dir, config) = config_dir("etcd-s3-access-key: file\n", &[]);
     assert_eq!(parse(&[&config], &environment).unwrap().text("etcd-s3-access-key"), "file");
 }

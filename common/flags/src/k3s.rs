@@ -5,15 +5,15 @@
 
 use std::path::Path;
 
-use super::flag::{Flag, Table};
+use crate::flag::{Flag, Table};
 
 /// The prefix of K3s's variables.
-pub(crate) const PREFIX: &str = "K3S_";
+pub const PREFIX: &str = "K3S_";
 /// K3s's config file.
 const CONFIG_FILE: &str = "/etc/rancher/k3s/config.yaml";
 
 /// The variables that K3s reads, without the prefix, and their flags.
-const VARIABLES: &[(&str, &str)] = &[
+pub const VARIABLES: &[(&str, &str)] = &[
     ("AGENT_TOKEN", "agent-token"),
     ("AGENT_TOKEN_FILE", "agent-token-file"),
     ("APISERVER_BIND_ADDRESS", "apiserver-bind-address"),
@@ -48,7 +48,7 @@ const VARIABLES: &[(&str, &str)] = &[
 ///
 /// # Errors
 /// The warning for a variable that sets none.
-pub(super) fn flag_of(table: &Table, variable: &str) -> Result<&'static Flag, String> {
+pub(crate) fn flag_of(table: &Table, variable: &str) -> Result<&'static Flag, String> {
     let rest = variable.strip_prefix(PREFIX).unwrap_or(variable);
     if let Some(flag) =
         VARIABLES.iter().find(|(name, _)| *name == rest).and_then(|(_, flag)| table.find(flag))
@@ -62,39 +62,26 @@ pub(super) fn flag_of(table: &Table, variable: &str) -> Result<&'static Flag, St
     Err(format!("{variable} has no effect on {}{hint}", table.command))
 }
 
-/// Names the `K3S_*` variables other than `honoured` on stderr, for a command without a flag table.
-pub(crate) fn warn_of_variables(command: &str, honoured: &[&str]) {
-    let is_ignored = |(name, text): &(String, String)| {
-        name.starts_with(PREFIX) && !text.is_empty() && !honoured.contains(&name.as_str())
-    };
-    let mut names: Vec<String> =
-        crate::process::environment().filter(is_ignored).map(|(name, _)| name).collect();
-    names.sort();
-    if !names.is_empty() {
-        eprintln!("{command}: these variables have no effect on it: {}", names.join(", "));
-    }
-}
-
 /// A warning for a host that has K3s's config file, and no `own` one.
-pub(super) fn unread_config(own: &Path) -> Option<String> {
+pub(crate) fn unread_config(own: &Path) -> Option<String> {
     (!own.exists() && Path::new(CONFIG_FILE).exists())
         .then(|| format!("{CONFIG_FILE} is not read: copy it to {}, or pass it with --config", own.display()))
 }
 
 /// The flags that K3s also takes before the command, as in `k3s --debug server`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct GlobalFlags {
+pub struct GlobalFlags {
     /// How many arguments they are.
-    pub(crate) count: usize,
+    pub count: usize,
     /// `--data-dir=DIR`.
-    pub(crate) data_dir: Option<String>,
+    pub data_dir: Option<String>,
     /// The others.
-    pub(crate) switches: Vec<String>,
+    pub switches: Vec<String>,
 }
 
 impl GlobalFlags {
     /// Those at the start of the arguments.
-    pub(crate) fn of(arguments: &[String]) -> GlobalFlags {
+    pub fn of(arguments: &[String]) -> GlobalFlags {
         let mut flags = GlobalFlags::default();
         while let Some(argument) = arguments.get(flags.count).filter(|argument| argument.starts_with('-')) {
             let body = argument.trim_start_matches('-');
@@ -113,14 +100,10 @@ impl GlobalFlags {
     }
 
     /// A command's arguments with these flags: after its subcommand, and before its own flags, which win.
-    pub(crate) fn added_to(self, arguments: impl Iterator<Item = String>) -> Vec<String> {
+    pub fn added_to(self, arguments: impl Iterator<Item = String>) -> Vec<String> {
         let mut all: Vec<String> = arguments.collect();
         let first_flag = all.iter().position(|argument| argument.starts_with('-')).unwrap_or(all.len());
         all.splice(first_flag..first_flag, self.data_dir.into_iter().chain(self.switches));
         all
     }
 }
-
-#[cfg(test)]
-#[path = "k3s_tests.rs"]
-mod tests;

@@ -7,23 +7,23 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::flag::{Effect, Flag, Kind, Table};
-use super::k3s;
-use super::layer_files::files;
-use super::settings::{Origin, Request, SEPARATOR, Settings, UsageError, unknown};
+use crate::flag::{Effect, Flag, Kind, Table};
+use crate::k3s;
+use crate::layer_files::files;
+use crate::settings::{Origin, Request, SEPARATOR, Settings, UsageError, unknown};
 
 /// A flag's values, and where they come from, for errors.
 #[derive(Debug, Clone)]
-pub(super) struct Values {
-    pub(super) values: Vec<String>,
-    pub(super) place: String,
+pub(crate) struct Values {
+    pub(crate) values: Vec<String>,
+    pub(crate) place: String,
 }
 
-pub(super) type Layer = BTreeMap<&'static str, Values>;
+pub(crate) type Layer = BTreeMap<&'static str, Values>;
 
 /// How a command relates to the config file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
+pub enum Reader {
     /// The file is its own, so every key without effect causes a warning.
     Daemon,
     /// It reads the server's file, and takes the keys that it has flags for.
@@ -36,7 +36,7 @@ pub(crate) enum Reader {
 impl Settings {
     /// Reads arguments (without the program's name), environment and files. The
     /// flag `config` of the table names the file; its default may be missing.
-    pub(crate) fn parse_layers(
+    pub fn parse_layers(
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -49,7 +49,7 @@ impl Settings {
     }
 
     /// The same for any command; returns its positional arguments too.
-    pub(crate) fn parse_layers_as(
+    pub fn parse_layers_as(
         reader: Reader,
         table: &'static Table,
         arguments: impl IntoIterator<Item = String>,
@@ -246,7 +246,3 @@ fn join(flag: &Flag, given: &Values) -> Result<String, UsageError> {
         _ => Ok(given.values.last().cloned().unwrap_or_default()),
     }
 }
-
-#[cfg(test)]
-#[path = "layers_tests.rs"]
-mod tests;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::flag::Kind;
+use crate::flag::Kind;
 
 /// Checks that a text is a value of a kind.
-pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
+pub fn check(kind: Kind, text: &str) -> Result<(), String> {
     match kind {
         Kind::Text | Kind::List | Kind::Strings => Ok(()),
         Kind::Bool => bool(text).map(drop),
@@ -21,7 +21,7 @@ fn quoted(words: &[&str]) -> String {
 }
 
 /// Reads a boolean.
-pub(crate) fn bool(text: &str) -> Result<bool, String> {
+pub fn bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -30,7 +30,7 @@ pub(crate) fn bool(text: &str) -> Result<bool, String> {
 }
 
 /// Parses an integer: decimal, or hexadecimal after `0x`, `_` between digits.
-pub(crate) fn int(text: &str) -> Result<i64, String> {
+pub fn int(text: &str) -> Result<i64, String> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
@@ -48,7 +48,7 @@ pub(crate) fn int(text: &str) -> Result<i64, String> {
 }
 
 /// Reads a Go duration, such as `1h30m`, `1.5s`, `100ms` or `0`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || "not a duration (such as \"300ms\", \"10s\" or \"1h30m\")".to_owned();
     let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
@@ -83,7 +83,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Splits a list at its commas; an empty text is an empty list.
-pub(crate) fn list(text: &str) -> Vec<String> {
+pub fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 

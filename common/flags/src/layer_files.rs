@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::file;
-use super::flag::Table;
-use super::layers::{Layer, Values};
-use super::settings::UsageError;
+use crate::file;
+use crate::flag::Table;
+use crate::layers::{Layer, Values};
+use crate::settings::UsageError;
 
 /// The maximum number of drop-in files.
 const MAX_DROP_INS: usize = 1024;
@@ -13,7 +13,7 @@ const MAX_DROP_INS: usize = 1024;
 const EMPTY_IS_DEFAULT: [&str; 3] = ["bind-address", "data-dir", "write-kubeconfig-mode"];
 
 /// The settings in the config file and its drop-ins.
-pub(super) fn files(
+pub(crate) fn files(
     table: &'static Table,
     path: &Path,
     required: bool,

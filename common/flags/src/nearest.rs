@@ -2,7 +2,7 @@
 
 /// The candidate with the smallest edit distance, if it is near enough to be a typo: a third of the
 /// length, at least two letters.
-pub(crate) fn nearest<'a>(typed: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(typed: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .map(|candidate| (distance(typed, candidate), candidate))
         .min()

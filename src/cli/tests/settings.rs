@@ -1,12 +1,15 @@
 use std::io::Write;
+use std::time::Duration;
 
-use super::*;
+use crate::cli::flag::Kind;
 use crate::cli::kine::KINE;
+use crate::cli::table::ETCD;
+use crate::cli::{Request, Settings, UsageError};
 
 fn parse_with(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Settings, UsageError> {
     let arguments = arguments.iter().map(|a| (*a).to_owned());
     let environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-    match Settings::parse(arguments, environment)? {
+    match Settings::parse(&ETCD, arguments, environment)? {
         Request::Run(settings) => Ok(settings),
         other => panic!("{other:?}"),
     }
@@ -107,7 +110,7 @@ fn a_flag_without_effect_is_named() {
 
 #[test]
 fn help_and_version_end_the_parsing() {
-    let ask = |argument: &str| Settings::parse([argument.to_owned()], []).unwrap();
+    let ask = |argument: &str| Settings::parse(&ETCD, [argument.to_owned()], []).unwrap();
     assert!(matches!(ask("--help"), Request::Help));
     assert!(matches!(ask("-h"), Request::Help));
     assert!(matches!(ask("--version"), Request::Version));
@@ -118,7 +121,7 @@ fn help_and_version_end_the_parsing() {
 fn another_command_has_its_own_flags_and_variables() {
     let kine = |arguments: &[&str], environment: &[(&str, &str)]| {
         let environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        Settings::parse_for(&KINE, arguments.iter().map(|a| (*a).to_owned()), environment)
+        Settings::parse(&KINE, arguments.iter().map(|a| (*a).to_owned()), environment)
     };
     let environment = [("KINE_ENDPOINT", "sqlite://x"), ("ETCD_NAME", "m"), ("KINE_NMAE", "x")];
     let Ok(Request::Run(settings)) = kine(&["--poll-batch-size=9"], &environment) else { panic!() };
