@@ -51,6 +51,11 @@ for name in stdc++ c m dl pthread rt util atomic; do
     ln -sf "$path" "$into/libraries/lib$name.a"
 done
 
+# Cargo links again only when an argument changes, so the object is named after its source.
+malloc="$into/malloc-$(sha256sum <"$ROOT/scripts/static-malloc.c" | cut -c1-12).o"
+"${SKIFF_CXX:-g++}" -x c -O2 -fPIC -funwind-tables -c "$ROOT/scripts/static-malloc.c" -o "$malloc"
+link+=(-C "link-arg=$malloc" -C "link-arg=-Wl$(readelf -sW "$malloc" | sed -n 's/.* __wrap_/,--wrap=/p' | tr -d '\n')")
+
 # The flags are for the binary alone: all crates below it are those of `make build`, or of `make pgo`.
 cd "$ROOT"
 cargo rustc --profile "$profile" --bin skiff "${target[@]}" "$@" -- \
@@ -60,6 +65,8 @@ cargo rustc --profile "$profile" --bin skiff "${target[@]}" "$@" -- \
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
     die "the binary is still dynamically linked to these libraries"
 fi
+# A mistake in static-malloc.c shows before main.
+[ -n "${SKIFF_CXX:-}" ] || "$into/skiff.new" --version >/dev/null || die "the binary does not start"
 mv "$into/skiff.new" "$into/skiff"
 (cd "$into" && sha256sum skiff >skiff.sha256)
 say "$into/skiff: $(($(stat -c %s "$into/skiff") / 1000000)) MB"
