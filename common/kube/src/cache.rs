@@ -35,6 +35,10 @@ pub trait RawObject: Send + Sync + fmt::Debug {
     fn name(&self) -> &str;
     /// Its namespace; empty for a cluster-scoped kind.
     fn namespace(&self) -> &str;
+    /// Its UID, if that takes no decoding.
+    fn known_uid(&self) -> Option<&str> {
+        None
+    }
     /// Its resourceVersion.
     fn revision(&self) -> i64;
     /// One of its labels.
@@ -96,7 +100,7 @@ impl<K> Cached<K> {
         crate::decode(self.json()).map_err(|error| undecodable(&*self.0, &error))
     }
 
-    /// Its UID, which takes a pass over its JSON.
+    /// Its UID.
     pub fn uid(&self) -> Result<String, Error> {
         #[derive(Deserialize)]
         struct Partial {
@@ -107,7 +111,10 @@ impl<K> Cached<K> {
             #[serde(default)]
             uid: String,
         }
-        Ok(self.project::<Partial>()?.metadata.uid)
+        match self.known_uid() {
+            Some(uid) => Ok(uid.to_owned()),
+            None => Ok(self.project::<Partial>()?.metadata.uid),
+        }
     }
 }
 

@@ -128,7 +128,7 @@ fn validating_the_prepared_structs_equals_validating_the_object() {
             let through = (input["status"] != stored["status"]).then_some(Subresource::Status);
             for (old, subresource) in [(None, None), (Some(&stored), through)] {
                 let mut object = input.clone();
-                let (has_changed, decoded) = kind.prepare_write(&mut object, old, subresource, &drop);
+                let (has_changed, mut decoded) = kind.prepare_write(&mut object, old, subresource, &drop);
                 // The API server decodes these again.
                 if has_changed
                     && normalize(&mut object, &schema, FieldValidation::Ignore).unwrap().has_changed
@@ -136,6 +136,9 @@ fn validating_the_prepared_structs_equals_validating_the_object() {
                     || decoded.new.is_none()
                 {
                     continue;
+                }
+                if kind.is_defaulted(&object, subresource, &mut decoded) {
+                    assert!(!kind.set_defaults(&mut object.clone()), "{input}");
                 }
                 let found = kind.validate_write(&object, old, subresource, decoded);
                 let expected = match old {

@@ -68,6 +68,17 @@ pub trait Kind: Sync {
         (has_changed, Decoded::default())
     }
 
+    /// Whether setting defaults would leave the object of that write as it is. Admission and preparation come after
+    /// defaulting, and may add fields that lack theirs.
+    fn is_defaulted(
+        &self,
+        _object: &Value,
+        _subresource: Option<Subresource>,
+        _decoded: &mut Decoded,
+    ) -> bool {
+        false
+    }
+
     /// Validates the same write, without decoding its objects again.
     fn validate_write(
         &self,
@@ -143,6 +154,15 @@ impl<T: Strategy> Kind for Typed<T> {
             (Some(old), Some(subresource)) => new.prepare_for_subresource(old, subresource),
         });
         (edited.has_changed, Decoded::of(edited.decoded, old))
+    }
+
+    fn is_defaulted(&self, object: &Value, subresource: Option<Subresource>, decoded: &mut Decoded) -> bool {
+        let Ok(new) = take_or_decode::<T>(decoded.new.take(), object, subresource) else { return false };
+        let mut defaulted = new.clone();
+        T::set_defaults(&mut defaulted);
+        let is_same = defaulted == new;
+        decoded.new = Some(Box::new(new));
+        is_same
     }
 
     fn validate_write(

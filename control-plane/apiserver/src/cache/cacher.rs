@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use skiff_store_api::pb::mvccpb::event::EventType;
 use skiff_store_api::pb::mvccpb::{Event, KeyValue};
 use skiff_store_api::watch::{WatchItem, WatchSpec};
 use tokio::sync::watch;
@@ -71,6 +72,8 @@ async fn fill(cache: &Cache) -> Result<i64> {
         match page.next {
             Some(next) => position = next,
             None => {
+                // The list has taken the place of their events.
+                *cache.pending.lock() = Default::default();
                 let by_node = NodeIndex::new(&cache.resource, &objects);
                 let mut state = cache.state.lock();
                 state.fill(objects, page.revision);
@@ -162,7 +165,11 @@ fn read(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
         let key = key_of(&root, event.kv.as_ref().map_or(&[], |kv| &kv.key));
         let before = newest.get(&key).cloned();
         let before = before.unwrap_or_else(|| cache.state.lock().objects.get(&key).cloned());
-        let (change, error) = Change::read(&cache.resource, event, before);
+        let written = event.kv.as_ref().filter(|_| event.r#type() == EventType::Put);
+        let (change, error) = match written.and_then(|kv| cache.take_pending(kv)) {
+            Some(after) => (Change { revision: after.revision, before, after: Some(Arc::new(after)) }, None),
+            None => Change::read(&cache.resource, event, before),
+        };
         match error {
             Some(error) => {
                 report(cache, &error);

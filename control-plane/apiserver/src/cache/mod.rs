@@ -6,6 +6,8 @@
 //! * [`CacheWatcher`]: a client's watch. If it falls behind the cache's history it reads the datastore's, so a slow
 //!   client loses nothing until that is compacted.
 //! * `indexed_watcher`, `node_index`: watches and lists of one node, at a cost that does not grow with the cluster.
+//! * `pending`: this server's own writes, whose events need no decoding.
+//! * `replay`: the datastore's history, decoded once for all watchers that are behind.
 //! * `protobuf_events`: events that are encoded once for all watchers.
 //! * `conversion`: between the versions of a custom resource.
 //!
@@ -18,6 +20,7 @@ mod change;
 mod conversion;
 mod indexed_watcher;
 mod node_index;
+mod pending;
 mod protobuf_events;
 mod replay;
 #[cfg(test)]
@@ -64,6 +67,7 @@ pub struct Cache {
     resource: Arc<Resource>,
     storage: Storage,
     protobuf_events: Mutex<protobuf_events::ProtobufEvents>,
+    pending: Mutex<pending::PendingWrites>,
     caches: Weak<Shared>,
     state: Mutex<State>,
     /// What the watchers share that are behind its history.
@@ -256,6 +260,7 @@ impl Caches {
                 resource: resource.clone(),
                 storage: self.0.storage.clone(),
                 protobuf_events: Mutex::default(),
+                pending: Mutex::default(),
                 caches: Arc::downgrade(&self.0),
                 state: Mutex::default(),
                 revision: watch::Sender::new(0),

@@ -195,6 +195,10 @@ impl RawObject for Stored {
         Stored::namespace(self)
     }
 
+    fn known_uid(&self) -> Option<&str> {
+        Some(self.uid())
+    }
+
     fn revision(&self) -> i64 {
         self.revision
     }

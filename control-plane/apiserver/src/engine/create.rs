@@ -8,6 +8,7 @@ use serde_json::Value;
 use skiff_strategy::Decoded;
 
 use super::listers::RequestListers;
+use super::persist::{Attempt, Persisted};
 use super::{
     Engine, RequestContext, Target, metadata, prepare, storage_prefix, storage_version, struct_size,
     subresource, validate,
@@ -17,7 +18,6 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
 use crate::scheme::normalize;
-use crate::storage::Outcome;
 
 /// Names tried for `generateName` before AlreadyExists is returned.
 const MAX_GENERATE_NAME_ATTEMPTS: usize = 8;
@@ -32,8 +32,19 @@ impl Engine {
         ctx: &RequestContext,
         resource: &Arc<Resource>,
         namespace: &str,
-        mut object: Value,
+        object: Value,
     ) -> Result<Value> {
+        Ok(self.create_persisted(ctx, resource, namespace, object).await?.object)
+    }
+
+    /// The same, with the response's JSON.
+    pub(crate) async fn create_persisted(
+        &self,
+        ctx: &RequestContext,
+        resource: &Arc<Resource>,
+        namespace: &str,
+        mut object: Value,
+    ) -> Result<Persisted> {
         // Only a generated name is tried again. The text takes a fraction of a copy's time and memory.
         let is_named = !object::text(&object, "metadata.name").is_empty();
         let original = if is_named { Vec::new() } else { object::to_json(&object)? };
@@ -56,7 +67,7 @@ impl Engine {
         namespace: &str,
         mut new: Value,
         applied: bool,
-    ) -> Result<Value> {
+    ) -> Result<Persisted> {
         metadata::fill_system_fields(&mut new, resource, namespace)?;
         let schema = &resource.schema()?;
         struct_size::check(resource, schema, &new, &Value::Null)?;
@@ -88,13 +99,14 @@ impl Engine {
             fields.shift_remove("status");
             new = normalize(new, schema)?;
         }
-        let decoded = prepare(ctx, &target, &mut new, None)?;
+        let mut decoded = prepare(ctx, &target, &mut new, None)?;
         let allocated = self.allocate(ctx, &target, &mut new, None).await?;
+        let is_canonical = resource.is_canonical(&new, None, &mut decoded);
         if let Err(error) = self.validate_create(&listers, ctx, &target, &new, decoded).await {
             self.roll_back(&allocated).await;
             return Err(error);
         }
-        let created = self.insert(ctx, &target, new).await;
+        let created = self.insert(ctx, &target, new, is_canonical).await;
         // After a timeout the Service may exist and use its allocations.
         if created.as_ref().is_err_and(|error| error.code() < 500) {
             self.roll_back(&allocated).await;
@@ -119,25 +131,25 @@ impl Engine {
     }
 
     /// Stores a defaulted, validated and admitted object.
-    async fn insert(&self, ctx: &RequestContext, target: &Target, new: Value) -> Result<Value> {
+    async fn insert(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        new: Value,
+        is_canonical: bool,
+    ) -> Result<Persisted> {
         let resource = &target.resource;
         let stored = storage_version::stored(resource, new);
-        let key = target.key();
-        let revision = if ctx.dry_run {
-            match self.storage.get(storage_prefix(resource)?, &key, false).await? {
-                Some(_) => return Err(Error::already_exists(resource, &target.name)),
-                None => None,
-            }
-        } else {
-            let lease = self.lease(resource).await?;
-            let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
-            self.caches.check_capacity(&target.namespace, text.len())?;
-            match self.storage.put(storage_prefix(resource)?, &key, 0, text, lease).await? {
-                Outcome::Done(revision) => Some(revision),
-                Outcome::Changed(_) => return Err(Error::already_exists(resource, &target.name)),
-            }
-        };
-        subresource::to_response(resource, stored, revision)
+        if ctx.dry_run {
+            return match self.storage.get(storage_prefix(resource)?, &target.key(), false).await? {
+                Some(_) => Err(Error::already_exists(resource, &target.name)),
+                None => Persisted::new(target, stored, None),
+            };
+        }
+        match self.persist(target, stored, None, is_canonical).await? {
+            Attempt::Done(created) => Ok(created),
+            Attempt::Conflict(_) => Err(Error::already_exists(resource, &target.name)),
+        }
     }
 
     /// Runs the admission chain for a CONNECT request.

@@ -2,6 +2,7 @@
 //!
 //! * `read`: get and list.
 //! * `create`, `update`, `delete`, `delete_collection`: writes, conditional on the revision that was read.
+//! * `persist`: the serialization and the transaction of a write.
 //! * `change`: replacement, patches and server-side apply.
 //! * `subresource`: the fields that each subresource reads and writes.
 //! * `metadata`: the system fields of ObjectMeta.
@@ -24,6 +25,7 @@ mod delete_collection;
 mod event_ttl;
 mod listers;
 mod metadata;
+mod persist;
 mod read;
 mod service_allocator;
 mod storage_version;
@@ -39,6 +41,7 @@ use skiff_strategy::Decoded;
 
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
+pub(crate) use persist::Persisted;
 pub(crate) use read::parse_version;
 pub use read::{ListQuery, Listed, ResourceVersionMatch};
 pub(crate) use service_allocator::ServiceAllocator;

@@ -50,7 +50,7 @@ impl Target {
         Cow::Owned(view)
     }
 
-    fn is_scale(&self) -> bool {
+    pub(super) fn is_scale(&self) -> bool {
         self.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Scale)
     }
 

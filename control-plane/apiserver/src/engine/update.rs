@@ -7,6 +7,7 @@ use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_strategy::Decoded;
 
+use super::persist::{Attempt, Persisted};
 use super::{
     Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prepare,
     storage_prefix, storage_version, struct_size, subresource, validate,
@@ -32,14 +33,6 @@ const CREATED_ON_UPDATE: [&str; 10] = [
     "Service",
 ];
 
-/// The result of one update attempt.
-enum UpdateOutcome {
-    /// The response.
-    Done(Value),
-    /// A write conflict, with the current key-value.
-    Again(Option<KeyValue>),
-}
-
 impl Engine {
     /// Updates an object or a subresource; returns the result and whether it was created.
     ///
@@ -51,14 +44,25 @@ impl Engine {
         target: &Target,
         change: &Change,
     ) -> Result<(Value, bool)> {
+        let (updated, is_new) = self.update_persisted(ctx, target, change).await?;
+        Ok((updated.object, is_new))
+    }
+
+    /// The same, with the response's JSON.
+    pub(crate) async fn update_persisted(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+    ) -> Result<(Persisted, bool)> {
         let prefix = storage_prefix(&target.resource)?;
         let mut kv = self.storage.get(prefix, &target.key(), false).await?;
         for _ in 0..MAX_CONFLICT_RETRIES {
             let Some(current) = &mut kv else { return self.create_on_update(ctx, target, change).await };
             self.caches.to_served_version(&target.resource, [&mut *current]).await?;
             match self.try_update(ctx, target, change, current).await? {
-                UpdateOutcome::Done(object) => return Ok((object, false)),
-                UpdateOutcome::Again(now) => kv = now,
+                Attempt::Done(object) => return Ok((object, false)),
+                Attempt::Conflict(now) => kv = now,
             }
         }
         Err(Error::modified(&target.resource, &target.name))
@@ -70,7 +74,7 @@ impl Engine {
         ctx: &RequestContext,
         target: &Target,
         change: &Change,
-    ) -> Result<(Value, bool)> {
+    ) -> Result<(Persisted, bool)> {
         let resource = &target.resource;
         // A request with a UID or resourceVersion precondition gets 404 instead.
         let is_unconditional = |new: &Value| {
@@ -106,7 +110,7 @@ impl Engine {
         target: &Target,
         change: &Change,
         kv: &KeyValue,
-    ) -> Result<UpdateOutcome> {
+    ) -> Result<Attempt> {
         let resource = &target.resource;
         change.check_current(target, kv)?;
         self.wait_for_decoded(resource, std::slice::from_ref(kv)).await;
@@ -116,8 +120,9 @@ impl Engine {
             Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
             _ => self.admitted(ctx, target, change, &live).await?,
         };
-        let decoded = prepare(ctx, target, &mut new, Some(&live))?;
+        let mut decoded = prepare(ctx, target, &mut new, Some(&live))?;
         let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;
+        let is_canonical = resource.is_canonical(&new, subresource, &mut decoded);
         if let Err(error) = self.validate_update(ctx, target, &new, &live, decoded).await {
             self.roll_back(&allocated).await;
             return Err(error);
@@ -128,21 +133,21 @@ impl Engine {
         let tried = match is_unchanged {
             true => {
                 drop(new);
-                Ok(UpdateOutcome::Done(target.view(&live)))
+                Ok(Attempt::Done(target.view(&live).into()))
             }
             false => {
                 // The watch cache decodes the result meanwhile, and only a Service has allocations to release.
                 if resource.builtin() != "Service" {
                     live = Value::Null;
                 }
-                self.write(ctx, target, new, kv).await
+                self.write(ctx, target, new, kv, is_canonical).await
             }
         };
         match &tried {
             // After a timeout the update may have been committed and use its allocations.
-            Ok(UpdateOutcome::Again(_)) => self.roll_back(&allocated).await,
+            Ok(Attempt::Conflict(_)) => self.roll_back(&allocated).await,
             Err(error) if error.code() < 500 => self.roll_back(&allocated).await,
-            Ok(UpdateOutcome::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(now)).await,
+            Ok(Attempt::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(&now.object)).await,
             _ => {}
         }
         tried
@@ -236,34 +241,20 @@ impl Engine {
         target: &Target,
         new: Value,
         kv: &KeyValue,
-    ) -> Result<UpdateOutcome> {
+        is_canonical: bool,
+    ) -> Result<Attempt> {
         let resource = &target.resource;
         let goes = should_delete_during_update(&new, target);
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
-            return Ok(UpdateOutcome::Done(target.view_owned(subresource::to_response(
-                resource,
-                stored,
-                Some(kv.mod_revision),
-            )?)));
+            return Persisted::new(target, stored, Some(kv.mod_revision)).map(Attempt::Done);
         }
-        let (prefix, key, at) = (storage_prefix(resource)?, target.key(), kv.mod_revision);
-        let outcome = match goes {
-            true => self.storage.delete(prefix, &key, at).await?,
-            false => {
-                let lease = self.lease(resource).await?;
-                let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
-                self.caches.check_capacity(&target.namespace, text.len().saturating_sub(kv.value.len()))?;
-                self.storage.put(prefix, &key, at, text, lease).await?
-            }
-        };
-        Ok(match outcome {
-            Outcome::Done(revision) => UpdateOutcome::Done(target.view_owned(subresource::to_response(
-                resource,
-                stored,
-                Some(revision),
-            )?)),
-            Outcome::Changed(now) => UpdateOutcome::Again(now),
+        if !goes {
+            return self.persist(target, stored, Some(kv), is_canonical).await;
+        }
+        Ok(match self.storage.delete(storage_prefix(resource)?, &target.key(), kv.mod_revision).await? {
+            Outcome::Done(revision) => Attempt::Done(Persisted::new(target, stored, Some(revision))?),
+            Outcome::Changed(now) => Attempt::Conflict(now),
         })
     }
 }

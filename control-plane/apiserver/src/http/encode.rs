@@ -5,11 +5,12 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
 use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
-use crate::engine::served;
+use crate::engine::{Persisted, served};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::Target;
@@ -53,11 +54,20 @@ impl Encoder {
     }
 
     /// Encodes a stored object.
-    pub(super) fn stored(&self, stored: &Stored) -> Result<Vec<u8>> {
-        match self.text(stored) {
-            Some(text) => Ok(text.to_vec()),
-            None => self.object(&self.value(stored)?),
+    pub(super) fn stored(&self, stored: &Stored) -> Result<Bytes> {
+        match self.is_verbatim() {
+            true => Ok(stored.json().clone()),
+            false => self.object(&self.value(stored)?).map(Bytes::from),
         }
+    }
+
+    /// Encodes the response to a write.
+    pub(super) fn persisted(&self, persisted: &Persisted) -> Result<Vec<u8>> {
+        if self.is_whole_json() { persisted.to_json() } else { self.object(&persisted.object) }
+    }
+
+    fn is_whole_json(&self) -> bool {
+        self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole
     }
 
     /// The stored JSON, if it can be sent unchanged.
@@ -67,9 +77,7 @@ impl Encoder {
 
     /// Whether objects are sent as they are stored.
     pub(super) fn is_verbatim(&self) -> bool {
-        let whole = self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole;
-        let same = self.resource().is_plain() && self.target.part.is_none();
-        whole && same
+        self.is_whole_json() && self.resource().is_plain() && self.target.part.is_none()
     }
 
     /// Whether whole objects are sent in protobuf, which is the same for every client.

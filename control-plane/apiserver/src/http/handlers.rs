@@ -91,7 +91,7 @@ impl ApiServer {
                 return Err(Error::future_version(wanted, current));
             }
         }
-        let found = self.engine.get(&encoder.target, wanted == Some(0)).await?;
+        let found = self.engine.get_shared(&encoder.target, wanted == Some(0)).await?;
         offload::hold(found.json().len())?;
         Ok(respond(200, encoder.answer, encoder.stored(&found)?))
     }
@@ -135,8 +135,8 @@ impl ApiServer {
         if !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
             return Err(Error::new(500, "", "resourceVersion should not be set on objects to be created"));
         }
-        let made = self.engine.create(ctx, &target.resource, &target.namespace, object).await?;
-        Ok(respond(201, encoder.answer, encoder.object(&made)?))
+        let created = self.engine.create_persisted(ctx, &target.resource, &target.namespace, object).await?;
+        Ok(respond(201, encoder.answer, encoder.persisted(&created)?))
     }
 
     async fn update(&self, encoder: &Encoder, verb: Verb, asked: ResourceRequest<'_>) -> Result<Response> {
@@ -154,8 +154,8 @@ impl ApiServer {
             Verb::Update => Change::Replace(body::decode(ctx, &content, &text, &*target.schema()?)?),
             _ => patch(target, ctx, &asked.parameters, &content, &text)?,
         };
-        let (object, is_new) = self.engine.update(ctx, target, &change).await?;
-        Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.object(&object)?))
+        let (updated, is_new) = self.engine.update_persisted(ctx, target, &change).await?;
+        Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.persisted(&updated)?))
     }
 
     async fn delete(&self, encoder: &Encoder, verb: Verb, asked: ResourceRequest<'_>) -> Result<Response> {

@@ -3,7 +3,6 @@
 
 use axum::http::{Method, Uri};
 use futures::{StreamExt, TryStreamExt};
-use serde_json::Value;
 use skiff_kube::{ByteStream, Request, Written};
 use skiff_schema::decode::Syntax;
 
@@ -14,14 +13,15 @@ use super::request_info::RequestInfo;
 use super::{ApiServer, body, handlers};
 use crate::auth::User;
 use crate::budget::Flow;
-use crate::engine::{Change, DeleteOptions};
+use crate::engine::{Change, DeleteOptions, Persisted};
 use crate::error::{Error, Result};
 use crate::request::RequestContext;
 use crate::{object, offload};
 
-fn written(object: &Value) -> Result<Written> {
-    let revision = object::text(object, "metadata.resourceVersion").parse().unwrap_or(0);
-    Ok(Written { body: object::to_json(object)?.into(), revision })
+fn written(response: impl Into<Persisted>) -> Result<Written> {
+    let response: Persisted = response.into();
+    let revision = object::text(&response.object, "metadata.resourceVersion").parse().unwrap_or(0);
+    Ok(Written { body: response.to_json()?.into(), revision })
 }
 
 impl ApiServer {
@@ -31,7 +31,7 @@ impl ApiServer {
         let uri: Uri = path.parse().map_err(|error| Error::bad_request(format!("invalid path: {error}")))?;
         let call = path::parse(&self.registry(), &method, &RequestInfo::new(&method, &uri)?);
         if method == Method::GET && !matches!(call, Ok(Some(ResourceCall { verb: Verb::Get, .. }))) {
-            return written(&self.ask(&ctx.user, method, &path).await?);
+            return written(self.ask(&ctx.user, method, &path).await?);
         }
         let ResourceCall { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
         offload::authorized(verb.writes(), Flow::new(&target.namespace, &ctx.user.name, true));
@@ -39,22 +39,24 @@ impl ApiServer {
         offload::reserve(offload::weigh(&body, offload::weight).await?).await?;
         let change = match verb {
             Verb::Get => {
-                let stored = self.engine.get(&target, false).await?;
+                let stored = self.engine.get_shared(&target, false).await?;
                 let encoder = Encoder { answer: ResponseFormat::PLAIN, target, included: Included::Metadata };
-                return Ok(Written { body: encoder.stored(&stored)?.into(), revision: stored.revision });
+                return Ok(Written { body: encoder.stored(&stored)?, revision: stored.revision });
             }
             Verb::Create => {
                 ctx.dry_run = !Parameters::of(&uri)?.get("dryRun").is_empty();
                 let object = body::parse(&body, Syntax::Json)?;
-                return written(&match target.part.is_some() || target.resource.storage.is_none() {
-                    true => self.create_non_persisted(&target, &ctx, object).await?,
-                    false => self.engine.create(&ctx, &target.resource, &target.namespace, object).await?,
-                });
+                if target.part.is_some() || target.resource.storage.is_none() {
+                    return written(self.create_non_persisted(&target, &ctx, object).await?);
+                }
+                return written(
+                    self.engine.create_persisted(&ctx, &target.resource, &target.namespace, object).await?,
+                );
             }
             Verb::Delete => {
                 let options = DeleteOptions::from_object(&body::parse(&body, Syntax::Json)?)?;
                 let deleted = self.engine.delete(&ctx, &target, &options).await?;
-                return Ok(Written { revision: deleted.revision, ..written(&deleted.answer)? });
+                return Ok(Written { revision: deleted.revision, ..written(deleted.answer)? });
             }
             Verb::Update => Change::Replace(body::decode(&ctx, content_type, &body, &*target.schema()?)?),
             Verb::Patch => {
@@ -66,7 +68,7 @@ impl ApiServer {
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };
-        written(&self.engine.update(&ctx, &target, &change).await?.0)
+        written(self.engine.update_persisted(&ctx, &target, &change).await?.0)
     }
 
     /// Starts a watch, on the whole HTTP path.

@@ -110,6 +110,21 @@ impl Resource {
         (true, Decoded::default())
     }
 
+    /// Whether a read from storage would neither convert nor default the object of a prepared write.
+    pub(crate) fn is_canonical(
+        &self,
+        object: &Value,
+        part: Option<SubresourceKind>,
+        decoded: &mut Decoded,
+    ) -> bool {
+        let subresource = part.and_then(SubresourceKind::typed);
+        // A Service has defaults that only a read sets.
+        self.kind != "Service"
+            && self.is_plain()
+            && self.storage.as_ref().is_some_and(|storage| storage.api_version == self.api_version())
+            && self.typed().is_some_and(|kind| kind.is_defaulted(object, subresource, decoded))
+    }
+
     /// Validates an object; `old` is set for an update.
     #[must_use]
     pub fn validate(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {

@@ -12,6 +12,7 @@ mod encryption;
 mod encryption_at_rest;
 mod master_leases;
 mod pagination;
+mod serialized;
 mod stored;
 mod watch;
 
@@ -32,6 +33,8 @@ pub use encryption::{EncryptionConfig, EncryptionConfigError};
 pub use encryption_at_rest::Keys;
 pub(crate) use master_leases::MasterLease;
 pub use pagination::{ContinueToken, Page};
+pub(crate) use serialized::Serialized;
+pub(crate) use stored::Uncommitted;
 pub use stored::{Controller, Stored};
 pub(crate) use watch::Watch;
 

@@ -12,7 +12,7 @@ use skiff_apimachinery::limits::{ENVELOPE_DEPTH, Meter};
 use skiff_kube::raw::{self, Spans};
 use skiff_store_api::pb::mvccpb::KeyValue;
 
-use super::codec;
+use super::{Serialized, codec};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
@@ -26,6 +26,7 @@ pub struct Stored {
     /// The revision of its last write or its deletion.
     pub revision: i64,
     json: Bytes,
+    uid: Box<str>,
     /// Name, namespace, and the resource's other selectable fields.
     fields: Box<[Box<str>]>,
     /// Sorted.
@@ -115,8 +116,12 @@ impl Stored {
     /// 500 if the value is not an object.
     pub fn new(resource: &Resource, mut value: Value, revision: i64) -> Result<Stored> {
         object::set(&mut value, "resourceVersion", Some(revision.to_string().into()))?;
+        Ok(Stored::with_json(resource, &value, revision, serialize(&value)?))
+    }
+
+    fn with_json(resource: &Resource, value: &Value, revision: i64, json: Bytes) -> Stored {
         let select = |field: &crate::resource::SelectableField| -> Box<str> {
-            let found = field.path.split('|').filter_map(|path| object::at(&value, path));
+            let found = field.path.split('|').filter_map(|path| object::at(value, path));
             let mut texts = found.filter_map(|found| match found {
                 Value::Null => None,
                 Value::String(text) if text.is_empty() => None,
@@ -126,23 +131,24 @@ impl Stored {
             texts.next().unwrap_or_else(|| field.default.into())
         };
         let common =
-            ["metadata.name", "metadata.namespace"].map(|path| Box::<str>::from(object::text(&value, path)));
+            ["metadata.name", "metadata.namespace"].map(|path| Box::<str>::from(object::text(value, path)));
         let fields = common.into_iter().chain(resource.fields.iter().map(select)).collect();
-        let labels = object::at(&value, "metadata.labels").and_then(Value::as_object);
+        let labels = object::at(value, "metadata.labels").and_then(Value::as_object);
         let labels = labels.into_iter().flatten();
         let labels =
             labels.map(|(key, value)| (key.as_str().into(), value.as_str().unwrap_or_default().into()));
         let mut labels: Box<[(Box<str>, Box<str>)]> = labels.collect();
         labels.sort_unstable();
-        Ok(Stored {
+        Stored {
             references: OnceLock::new(),
             revision,
             fields,
             labels,
-            controller: Controller::of(&value).map(Box::new),
-            deleting: object::at(&value, "metadata.deletionTimestamp").is_some_and(|time| !time.is_null()),
-            json: serialize(&value)?,
-        })
+            controller: Controller::of(value).map(Box::new),
+            deleting: object::at(value, "metadata.deletionTimestamp").is_some_and(|time| !time.is_null()),
+            uid: object::text(value, "metadata.uid").into(),
+            json,
+        }
     }
 
     /// Its name.
@@ -155,6 +161,10 @@ impl Stored {
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.fields[1]
+    }
+
+    pub(crate) fn uid(&self) -> &str {
+        &self.uid
     }
 
     /// The values of the selectable fields.
@@ -226,6 +236,35 @@ impl Stored {
     }
 }
 
+/// A [`Stored`] that lacks only its revision.
+pub(crate) struct Uncommitted {
+    stored: Stored,
+    text: Serialized,
+}
+
+impl Uncommitted {
+    /// From an object that [`Resource::is_canonical`], and its text. `None` if decoding that may give anything else.
+    pub(crate) fn new(resource: &Resource, value: &Value, text: &Serialized) -> Option<Uncommitted> {
+        let managers = object::at(value, "metadata.managedFields").and_then(Value::as_array);
+        // serde_json gives keys with this prefix a meaning.
+        let is_exact = std::str::from_utf8(text.json()).is_ok_and(|json| !json.contains("$serde_json"))
+            && managers.into_iter().flatten().all(is_shallow);
+        is_exact.then(|| Uncommitted {
+            stored: Stored::with_json(resource, value, 0, Bytes::new()),
+            text: text.clone(),
+        })
+    }
+
+    /// The value in storage.
+    pub(crate) fn json(&self) -> &Bytes {
+        self.text.json()
+    }
+
+    pub(crate) fn commit(self, revision: i64) -> Stored {
+        Stored { revision, json: self.text.at(revision).into(), ..self.stored }
+    }
+}
+
 /// JSON text without spare capacity, which would be up to half of what a watch cache holds.
 fn serialize(value: &Value) -> Result<Bytes> {
     Ok(serde_json::to_vec(value).map_err(Error::internal)?.into_boxed_slice().into())
@@ -235,10 +274,12 @@ fn serialize(value: &Value) -> Result<Bytes> {
 fn drop_deep_managers(object: &mut Value) {
     let managers = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("managedFields"));
     if let Some(Value::Array(managers)) = managers {
-        managers.retain(|entry| {
-            Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(entry, AROUND_MANAGERS + 1).is_ok()
-        });
+        managers.retain(is_shallow);
     }
+}
+
+fn is_shallow(manager: &Value) -> bool {
+    Meter::new(ENVELOPE_DEPTH, usize::MAX, usize::MAX).value(manager, AROUND_MANAGERS + 1).is_ok()
 }
 
 /// Whether well-formed managedFields can be served without being decoded: they are not too deep, and have no

@@ -1,0 +1,79 @@
+//! The last step of a creation or update: one serialization for storage, the watch cache and the response.
+//!
+//! Upstream: `Create` and `GuaranteedUpdate` in `k8s.io/apiserver/pkg/storage/etcd3`.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+use skiff_store_api::pb::mvccpb::KeyValue;
+
+use super::{Engine, Target, storage_prefix, subresource};
+use crate::error::Result;
+use crate::object;
+use crate::storage::{Outcome, Serialized};
+
+/// The response to a write.
+pub(crate) struct Persisted {
+    pub(crate) object: Value,
+    /// The stored text and its revision, if they are that object.
+    text: Option<(Serialized, i64)>,
+}
+
+impl Persisted {
+    /// For an object in the storage version.
+    pub(super) fn new(target: &Target, stored: Value, revision: Option<i64>) -> Result<Persisted> {
+        Ok(target.view_owned(subresource::to_response(&target.resource, stored, revision)?).into())
+    }
+
+    pub(crate) fn to_json(&self) -> Result<Vec<u8>> {
+        match &self.text {
+            Some((text, revision)) => Ok(text.at(*revision)),
+            None => object::to_json(&self.object),
+        }
+    }
+}
+
+impl From<Value> for Persisted {
+    fn from(object: Value) -> Persisted {
+        Persisted { object, text: None }
+    }
+}
+
+/// The result of one attempt to write.
+pub(super) enum Attempt {
+    Done(Persisted),
+    /// With the current key-value.
+    Conflict(Option<KeyValue>),
+}
+
+impl Engine {
+    /// Stores the result of [`stored`](super::stored) in place of `current`. For `is_canonical` see
+    /// [`Resource::is_canonical`](crate::resource::Resource::is_canonical).
+    pub(super) async fn persist(
+        &self,
+        target: &Target,
+        stored: Value,
+        current: Option<&KeyValue>,
+        is_canonical: bool,
+    ) -> Result<Attempt> {
+        let resource = &target.resource;
+        let lease = self.lease(resource).await?;
+        let (text, is_response) = match self.caches.to_storage_version(resource, &stored).await? {
+            Cow::Borrowed(same) => (Serialized::new(same)?, resource.is_plain() && !target.is_scale()),
+            Cow::Owned(converted) => (Serialized::new(&converted)?, false),
+        };
+        let (at, replaced_bytes) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.value.len()));
+        self.caches.check_capacity(&target.namespace, text.json().len().saturating_sub(replaced_bytes))?;
+        let registration = if is_canonical { self.caches.register(resource, &stored, &text) } else { None };
+        let (prefix, key) = (storage_prefix(resource)?, target.key());
+        let revision = match self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await? {
+            Outcome::Done(revision) => revision,
+            Outcome::Changed(now) => return Ok(Attempt::Conflict(now)),
+        };
+        if let Some(registration) = registration {
+            registration.keep();
+        }
+        let text = is_response.then_some((text, revision));
+        Ok(Attempt::Done(Persisted { text, ..Persisted::new(target, stored, Some(revision))? }))
+    }
+}
