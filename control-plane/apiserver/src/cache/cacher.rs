@@ -196,6 +196,7 @@ fn read_large(cache: &Cache, events: &[Event]) -> Vec<(String, Change)> {
 }
 
 fn advance(cache: &Cache, changes: Vec<(String, Change)>, revision: i64) {
+    let bytes: usize = changes.iter().map(|(_, change)| change.bytes()).sum();
     let mut state = cache.state.lock();
     let previous = state.revision;
     for (key, change) in &changes {
@@ -205,5 +206,8 @@ fn advance(cache: &Cache, changes: Vec<(String, Change)>, revision: i64) {
     state.advance(changes, revision, Instant::now());
     let revision = state.revision;
     drop(state);
+    if let Some(caches) = cache.caches.upgrade() {
+        caches.charge_history(bytes);
+    }
     cache.revision.send_replace(revision);
 }

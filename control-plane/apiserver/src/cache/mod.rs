@@ -7,6 +7,7 @@
 //!   client loses nothing until that is compacted.
 //! * `indexed_watcher`, `node_index`: watches and lists of one node, at a cost that does not grow with the cluster.
 //! * `pending`: this server's own writes, whose events need no decoding.
+//! * `history`: the budget that all event histories share.
 //! * `replay`: the datastore's history, decoded once for all watchers that are behind.
 //! * `protobuf_events`: events that are encoded once for all watchers.
 //! * `conversion`: between the versions of a custom resource.
@@ -18,6 +19,7 @@ mod cacher;
 mod capacity;
 mod change;
 mod conversion;
+mod history;
 mod indexed_watcher;
 mod node_index;
 mod pending;
@@ -29,7 +31,7 @@ mod watch_cache;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -216,6 +218,10 @@ struct Shared {
     caches: Mutex<HashMap<String, (Arc<Cache>, AbortHandle)>>,
     /// Some cache has seen an unreadable object.
     met_unreadable: AtomicBool,
+    /// The bytes that the histories have gained since they were last measured.
+    history_growth: AtomicUsize,
+    /// Held while they are trimmed: two at once would each evict the whole excess.
+    trimming: Mutex<()>,
     stop: watch::Receiver<bool>,
 }
 
@@ -232,6 +238,8 @@ impl Caches {
             conversion,
             caches: Mutex::default(),
             met_unreadable: AtomicBool::new(false),
+            history_growth: AtomicUsize::new(0),
+            trimming: Mutex::default(),
             stop,
         }))
     }

@@ -180,3 +180,20 @@ async fn a_protobuf_event_is_encoded_once_until_it_is_evicted() {
     assert_eq!([event(1, "ADDED", 1), event(1, "ADDED", 2), event(1, "DELETED", 3)], [1, 1, 3]);
     assert_eq!([event(2, "ADDED", 4), event(1, "ADDED", 5)], [4, 5]);
 }
+
+#[tokio::test]
+async fn a_watch_loses_nothing_when_another_resource_takes_the_history() {
+    let subject = subject();
+    let pods = subject.caches.of(Registry::builtin().get("", "v1", "pods").unwrap()).unwrap();
+    let (_, start) = pods.objects("").await.unwrap();
+    subject.storage.put("pods", "a/p", 0, r#"{"metadata": {"name": "p"}}"#.into(), 0).await.unwrap();
+    let created = subject.storage.revision().await.unwrap();
+    pods.wait_for_revision(created).await.unwrap();
+    subject.cache().wait_for_revision(1).await.unwrap();
+    for number in 0..20 {
+        let revision = subject.put(&number.to_string(), 0, watch_cache::history_budget() / 16).await;
+        subject.cache().wait_for_revision(revision).await.unwrap();
+    }
+    assert_eq!(pods.state.lock().oldest, created);
+    assert_eq!(changes(&mut pods.watch(start), created).await, [("p".to_owned(), created)]);
+}

@@ -11,7 +11,7 @@ use super::indexed_watcher::Triggers;
 use super::node_index::NodeIndex;
 use crate::storage::Stored;
 
-/// Limits on the event history, in events and in bytes.
+/// Limits on the event history, in events for each cache and in bytes for all together.
 const MAX_CHANGES: usize = 4096;
 const MAX_BYTES: usize = 8 << 20;
 /// The bytes are also at most this fraction of the process's memory.
@@ -20,6 +20,10 @@ const MEMORY_DIVISOR: u64 = 128;
 /// their total. Upstream: `DefaultEventFreshDuration` and `defaultLowerBoundCapacity`.
 const MAX_AGE: Duration = Duration::from_secs(75);
 const MIN_CHANGES: usize = 100;
+
+pub(super) fn history_budget() -> usize {
+    skiff_kube::memory::budget(MEMORY_DIVISOR, MAX_BYTES / 4, MAX_BYTES)
+}
 
 /// Objects by key, and the recent event history.
 #[derive(Default)]
@@ -112,7 +116,7 @@ impl State {
 
     /// Applies the changes up to a revision, and evicts the oldest history.
     pub(super) fn advance(&mut self, changes: Vec<(String, Change)>, revision: i64, now: Instant) {
-        let max_bytes = skiff_kube::memory::budget(MEMORY_DIVISOR, MAX_BYTES / 4, MAX_BYTES);
+        let max_bytes = history_budget();
         for (key, change) in changes {
             self.set(key, change.after.clone());
             // Two changes of any size fit: one that is evicted as it arrives sends every watcher to the datastore.
@@ -121,19 +125,33 @@ impl State {
             self.changes.push_back((now, bytes, Arc::new(change)));
         }
         self.revision = self.revision.max(revision);
-        while let Some((arrived, _, change)) = self.changes.front() {
+        while let Some((arrived, ..)) = self.changes.front() {
             let is_stale = self.changes.len() > MIN_CHANGES && now.duration_since(*arrived) > MAX_AGE;
             if !is_stale && self.changes.len() <= MAX_CHANGES && self.bytes <= max_bytes {
                 break;
             }
-            // The changes of one revision are evicted together.
-            let first = change.revision;
-            while let Some((_, bytes, _)) = self.changes.pop_front_if(|(.., change)| change.revision == first)
-            {
-                self.bytes = self.bytes.saturating_sub(bytes);
-            }
-            self.oldest = first;
+            self.evict_revision();
         }
+    }
+
+    /// Evicts all changes of the oldest revision; returns their bytes.
+    pub(super) fn evict_revision(&mut self) -> usize {
+        let Some(first) = self.changes.front().map(|(.., change)| change.revision) else { return 0 };
+        let before = self.bytes;
+        while let Some((_, bytes, _)) = self.changes.pop_front_if(|(.., change)| change.revision == first) {
+            self.bytes = self.bytes.saturating_sub(bytes);
+        }
+        self.oldest = first;
+        before - self.bytes
+    }
+
+    pub(super) fn history_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// When the oldest change in the history arrived.
+    pub(super) fn first_arrival(&self) -> Option<Instant> {
+        self.changes.front().map(|(arrived, ..)| *arrived)
     }
 
     /// About `limit` changes after a revision, never splitting a revision; and the revision up to which they are
