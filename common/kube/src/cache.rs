@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::core::{Pod, Secret};
 use crate::dynamic::ApiResource;
+use crate::labels::Selector;
 use crate::{Error, Loopback, Object, ObjectKey};
 
 /// The ownerReference with `controller: true`.
@@ -64,6 +65,16 @@ pub struct RawEvent {
     pub new: Option<Arc<dyn RawObject>>,
 }
 
+/// What a watch cache may have an index for.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum IndexQuery<'a> {
+    /// A namespace, and the keys and values of labels that an object must all have.
+    Labels(&'a str, &'a [(&'a str, &'a str)]),
+    /// The name and value of a selectable field, in all namespaces.
+    Field(&'a str, &'a str),
+}
+
 /// The objects of one resource. Reads may lag behind writes.
 #[async_trait]
 pub trait WatchCache: Send + Sync {
@@ -73,6 +84,10 @@ pub trait WatchCache: Send + Sync {
     fn list(&self, namespace: &str) -> Vec<Arc<dyn RawObject>>;
     /// The objects whose controller has this UID.
     fn controlled_by(&self, uid: &str) -> Vec<Arc<dyn RawObject>>;
+    /// The objects that match, and possibly others of the namespace; `None` without an index.
+    fn by_index(&self, _query: IndexQuery<'_>) -> Option<Vec<Arc<dyn RawObject>>> {
+        None
+    }
     /// Waits for the cache to sync; returns all objects and their resourceVersion.
     async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error>;
     /// The changes after a resourceVersion, in batches. It never ends; after an error, list again.
@@ -236,6 +251,19 @@ impl<K: 'static> Lister<K> {
         self.cache.list(namespace).into_iter().map(Cached::new).collect()
     }
 
+    /// Those that a selector matches. Unless it requires one value of some label, that takes a scan.
+    pub fn select(&self, namespace: &str, selector: &Selector) -> Vec<Cached<K>> {
+        let indexed = self.cache.by_index(IndexQuery::Labels(namespace, &selector.required_labels()));
+        let objects = indexed.unwrap_or_else(|| self.cache.list(namespace)).into_iter();
+        objects.filter(|object| selector.matches(|key| object.label(key))).map(Cached::new).collect()
+    }
+
+    fn with_field(&self, name: &str, value: &str) -> Vec<Cached<K>> {
+        let objects =
+            self.cache.by_index(IndexQuery::Field(name, value)).unwrap_or_else(|| self.cache.list(""));
+        objects.into_iter().map(Cached::new).filter(|object| self.field(object, name) == value).collect()
+    }
+
     /// All objects, by namespace and name.
     pub fn all(&self) -> Vec<Cached<K>> {
         self.list("")
@@ -277,6 +305,16 @@ impl Lister<Pod> {
     /// A pod's `spec.nodeName`; empty until it is scheduled.
     pub fn node_name<'a>(&self, pod: &'a Cached<Pod>) -> &'a str {
         self.field(pod, "spec.nodeName")
+    }
+
+    /// The pods that are bound to a node.
+    pub fn on_node(&self, node: &str) -> Vec<Cached<Pod>> {
+        self.with_field("spec.nodeName", node)
+    }
+
+    /// The pods whose phase is Succeeded or Failed.
+    pub fn terminal(&self) -> Vec<Cached<Pod>> {
+        ["Succeeded", "Failed"].into_iter().flat_map(|phase| self.with_field("status.phase", phase)).collect()
     }
 
     /// Whether a pod's phase is Succeeded or Failed.

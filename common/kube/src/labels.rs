@@ -43,6 +43,22 @@ impl Selector {
         Selector(labels.iter().map(equals).collect())
     }
 
+    /// From a parsed query.
+    pub fn from_requirements(requirements: Vec<Requirement>) -> Selector {
+        Selector(requirements)
+    }
+
+    /// The labels for which it allows one value. Upstream: `RequiresExactMatch`.
+    pub(crate) fn required_labels(&self) -> Vec<(&str, &str)> {
+        let labels = self.0.iter().filter_map(|requirement| match &requirement.operator {
+            Operator::In(values) if values.len() == 1 => {
+                Some((requirement.key.as_str(), values.first()?.as_str()))
+            }
+            _ => None,
+        });
+        labels.collect()
+    }
+
     /// Whether it has no requirement, and so selects everything.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -88,6 +104,7 @@ mod tests {
             {"key": "n", "operator": "In", "values": ["4", "5"]}, {"key": "old", "operator": "DoesNotExist"}]}))
         .unwrap();
         let selector = Selector::new(&written).unwrap();
+        assert_eq!(selector.required_labels(), [("app", "a")]);
         let matches = |labels| selector.matches_set(Some(&serde_json::from_value(labels).unwrap()));
         assert!(matches(json!({"app": "a", "n": "5"})));
         assert!(

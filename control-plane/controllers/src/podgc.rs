@@ -72,8 +72,9 @@ impl PodGcController {
     }
 
     async fn gc_terminated(&self, context: &ReconcileContext) -> Result<(), Error> {
-        let mut terminated = self.pods.all();
-        terminated.retain(|pod| self.pods.is_terminal(pod) && !pod.is_deleting());
+        let mut terminated = self.pods.terminal();
+        terminated.retain(|pod| !pod.is_deleting());
+        context.report_scan(terminated.len());
         if self.terminated_pod_threshold == 0 || terminated.len() <= self.terminated_pod_threshold {
             return Ok(());
         }
@@ -83,7 +84,7 @@ impl PodGcController {
                 .ok()
         };
         let mut oldest: Vec<PodSummary> = terminated.iter().filter_map(summary).collect();
-        oldest.sort_by_key(|pod| (!pod.is_evicted(), pod.created()));
+        oldest.sort_by_cached_key(|pod| (!pod.is_evicted(), pod.created(), pod.key()));
         oldest.truncate(oldest.len().saturating_sub(self.terminated_pod_threshold));
         for pod in &oldest {
             force_delete(context, &self.pods, pod).await?;
@@ -107,13 +108,11 @@ impl PodGcController {
         }
         // A failure for one pod does not hold up the others.
         let mut result = Ok(());
-        for pod in self.pods.all() {
-            if self.pods.node_name(&pod) == node.name {
-                let status = |pod: &Pod| {
-                    with_disruption_target(pod, "True", "DeletionByPodGC", "PodGC: node no longer exists")
-                };
-                result = result.and(fail_and_delete(context, &self.pods, &pod, status).await);
-            }
+        for pod in self.pods.on_node(&node.name) {
+            let status = |pod: &Pod| {
+                with_disruption_target(pod, "True", "DeletionByPodGC", "PodGC: node no longer exists")
+            };
+            result = result.and(fail_and_delete(context, &self.pods, &pod, status).await);
         }
         result?;
         self.missing_since.lock().remove(&node.name);
@@ -151,9 +150,7 @@ impl TerminatingPodGcController {
 
     fn keys_for_node(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
         let Some(node) = event.new.as_ref().filter(|node| is_out_of_service(node)) else { return Vec::new() };
-        let is_terminating_there =
-            |pod: &&Cached<Pod>| pod.is_deleting() && self.pods.node_name(pod) == node.name();
-        self.pods.all().iter().filter(is_terminating_there).map(Cached::key).collect()
+        self.pods.on_node(node.name()).iter().filter(|pod| pod.is_deleting()).map(Cached::key).collect()
     }
 }
 

@@ -49,6 +49,12 @@ impl ReconcileContext {
         self.writes.lock().growth = before..before.saturating_add(created);
     }
 
+    /// Reports that this reconcile reads so many objects. After hundreds, the key's next one waits in proportion, so
+    /// that an event of each of them does not cause a read of all.
+    pub fn report_scan(&self, objects: usize) {
+        self.writes.lock().scanned += objects;
+    }
+
     /// The client, for live reads and for writes that no lister has to see.
     pub fn client(&self) -> &Arc<dyn Loopback> {
         &self.client

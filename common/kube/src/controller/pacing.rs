@@ -19,6 +19,13 @@ use crate::ObjectKey;
 const PER_OBJECT: Rate = Rate { interval: Duration::from_millis(20), burst: 1_000 };
 /// Writes of one controller: 500 a second after the first 5,000.
 const PER_CONTROLLER: Rate = Rate { interval: Duration::from_millis(2), burst: 5_000 };
+/// After a reconcile, its key collects events for this long for each object that it read, up to the maximum. Upstream:
+/// `--endpointslice-updates-batch-period`, which is fixed.
+const BATCH_PER_OBJECT: Duration = Duration::from_micros(50);
+const MAX_BATCH_PERIOD: Duration = Duration::from_secs(1);
+/// The reads that do not count: of any reconcile, and for each of its writes.
+const FREE_READS: usize = 200;
+const FREE_READS_PER_WRITE: usize = 50;
 /// How often buckets that are full again are dropped.
 const PRUNE_PERIOD: Duration = Duration::from_secs(60);
 
@@ -72,6 +79,15 @@ pub(super) struct Writes {
     pub(super) revisions: HashSet<i64>,
     /// From how many dependents to how many they took the object.
     pub(super) growth: Range<usize>,
+    /// The objects that it read to decide on them.
+    pub(super) scanned: usize,
+}
+
+impl Writes {
+    fn batch_period(&self) -> Duration {
+        let reads = self.scanned.saturating_sub(FREE_READS + FREE_READS_PER_WRITE * self.revisions.len());
+        (BATCH_PER_OBJECT * u32::try_from(reads).unwrap_or(u32::MAX)).min(MAX_BATCH_PERIOD)
+    }
 }
 
 /// Decides when a controller may reconcile, and which changes requeue a key.
@@ -82,6 +98,8 @@ pub(super) struct Pacing {
     objects: HashMap<ObjectKey, Bucket>,
     /// The most dependents that each of `objects` has had; `None` under a user's limit, which counts every write.
     peaks: Option<HashMap<ObjectKey, usize>>,
+    /// Until when keys collect events.
+    batching: HashMap<ObjectKey, Instant>,
     pruned: Instant,
     /// The revisions of the changes that came for keys while they are reconciled.
     running: HashMap<ObjectKey, HashSet<i64>>,
@@ -97,6 +115,7 @@ impl Pacing {
             controller: Bucket(now),
             objects: HashMap::new(),
             peaks: (limit == RateLimit::default()).then(HashMap::new),
+            batching: HashMap::new(),
             pruned: now,
             running: HashMap::new(),
             failed: HashMap::new(),
@@ -117,6 +136,9 @@ impl Pacing {
             self.objects.get(key).and_then(|bucket| bucket.blocked_until(&self.per_object, now))
         {
             return Err(until);
+        }
+        if let Some(until) = self.batching.get(key).filter(|until| **until > now) {
+            return Err(*until);
         }
         self.running.insert(key.clone(), HashSet::new());
         Ok(())
@@ -146,7 +168,12 @@ impl Pacing {
             if let Some(peaks) = &mut self.peaks {
                 peaks.retain(|key, _| self.objects.contains_key(key));
             }
+            self.batching.retain(|_, until| *until > now);
             self.pruned = now;
+        }
+        let period = writes.batch_period();
+        if !period.is_zero() {
+            self.batching.insert(key.clone(), now + period);
         }
         if writes.attempts > 0 {
             self.controller.charge(&self.per_controller, writes.attempts, now);
@@ -185,6 +212,24 @@ mod tests {
         assert!(!is_throttled(RateLimit::default(), 500));
         assert!(is_throttled(RateLimit::default(), 0));
         assert!(is_throttled(RateLimit { qps: NonZeroU32::new(20), burst: None }, 500));
+    }
+
+    #[test]
+    fn events_are_batched_after_many_reads_for_few_writes() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        for (scanned, written, millis) in
+            [(200, 0_i64, 0), (2_250, 1, 100), (10_000, 500, 0), (150_000, 1, 1_000)]
+        {
+            let mut pacing = Pacing::new(RateLimit::default(), now);
+            let revisions: HashSet<i64> = (0..written).collect();
+            pacing.finish(&key, Writes { scanned, revisions, ..Writes::default() }, false, now);
+            let until = pacing.start(&key, now).err().unwrap_or(now);
+            assert_eq!(until - now, Duration::from_millis(millis));
+            assert_eq!(
+                (pacing.start(&ObjectKey::new("a", "c"), now), pacing.start(&key, until)),
+                (Ok(()), Ok(()))
+            );
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use self::references::{PersistentVolume, of_pod, read};
 use super::{AuthorizerAttributes, PolicyRule};
 use crate::bootstrap_policy;
-use crate::cache::{Cache, Caches};
+use crate::cache::{Cache, Caches, IndexBy};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
@@ -161,15 +161,7 @@ impl Nodes {
             "pods" => {
                 self.pods.known(&format!("{namespace}/{name}")).is_some_and(|pod| self.is_on(&pod, node))
             }
-            "secrets" => {
-                any_pod()
-                    || self
-                        .volumes
-                        .all()
-                        .iter()
-                        .filter_map(|volume| read::<PersistentVolume>(volume))
-                        .any(|volume| volume.needs_secret(namespace, name) && self.is_claimed(node, &volume))
-            }
+            "secrets" => any_pod() || self.any_volume_needs(node, namespace, name),
             "configmaps" | "serviceaccounts" | "persistentvolumeclaims" | "resourceclaims" => any_pod(),
             "persistentvolumes" | "volumeattachments" | "resourceslices" if !namespace.is_empty() => false,
             "persistentvolumes" => {
@@ -180,6 +172,20 @@ impl Nodes {
             "resourceslices" => self.caches.filled(&self.slices).is_some_and(|slices| names_node(&slices)),
             _ => false,
         }
+    }
+
+    /// Whether the node needs a Secret to mount a PersistentVolume of its pods.
+    fn any_volume_needs(&self, node: &str, namespace: &str, secret: &str) -> bool {
+        self.pods.on_node(node).iter().any(|pod| {
+            pod.references(of_pod)
+                .iter()
+                .filter(|(resource, _)| *resource == "persistentvolumeclaims")
+                .flat_map(|(_, claim)| {
+                    self.volumes.by_index(IndexBy::Claim, &format!("{}/{claim}", pod.namespace()))
+                })
+                .filter_map(|volume| read::<PersistentVolume>(&volume))
+                .any(|volume| volume.needs_secret(namespace, secret) && self.is_claimed(node, &volume))
+        })
     }
 
     /// Whether a pod of the node uses the claim that a volume is bound to.

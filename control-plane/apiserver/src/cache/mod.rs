@@ -6,6 +6,7 @@
 //! * [`CacheWatcher`]: a client's watch. If it falls behind the cache's history it reads the datastore's, so a slow
 //!   client loses nothing until that is compacted.
 //! * `indexed_watcher`, `node_index`: watches and lists of one node, at a cost that does not grow with the cluster.
+//! * `indexer`: lookups by label, field or claim.
 //! * `pending`: this server's own writes, whose events need no decoding.
 //! * `history`: the budget that all event histories share.
 //! * `replay`: the datastore's history, decoded once for all watchers that are behind.
@@ -21,6 +22,7 @@ mod change;
 mod conversion;
 mod history;
 mod indexed_watcher;
+mod indexer;
 mod node_index;
 mod pending;
 mod protobuf_events;
@@ -43,6 +45,7 @@ pub use cache_watcher::{CacheWatcher, WatchBatch};
 pub use change::Change;
 pub(crate) use conversion::ConversionClient;
 pub(crate) use indexed_watcher::IndexedWatcher;
+pub(crate) use indexer::IndexBy;
 pub(crate) use node_index::Lookup;
 use watch_cache::State;
 

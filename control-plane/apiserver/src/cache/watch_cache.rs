@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::Change;
 use super::indexed_watcher::Triggers;
+use super::indexer::Indexes;
 use super::node_index::NodeIndex;
 use crate::storage::Stored;
 
@@ -43,6 +44,7 @@ pub(super) struct State {
     /// The keys of unreadable objects, which are not in `objects`.
     pub(super) unreadable: BTreeSet<String>,
     pub(super) by_node: NodeIndex,
+    pub(super) indexes: Indexes,
     pub(super) triggers: Triggers,
 }
 
@@ -67,10 +69,11 @@ impl State {
             object.as_ref()?.controller().map(|controller| controller.uid.clone())
         };
         let (now, added) = (uid(&object), object.as_deref().map_or(0, Stored::bytes));
-        let old = match object {
+        let old = match object.clone() {
             Some(object) => self.objects.insert(key.clone(), object),
             None => self.objects.remove(&key),
         };
+        self.indexes.update(old.as_ref(), object.as_ref());
         self.count_bytes(&key, added, old.as_deref().map_or(0, Stored::bytes));
         let before = uid(&old);
         if before == now {

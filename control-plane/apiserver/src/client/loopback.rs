@@ -8,16 +8,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::RwLock;
-use skiff_kube::cache::{ControllerRef, RawEvent, RawObject, WatchCache};
+use skiff_kube::cache::{ControllerRef, IndexQuery, RawEvent, RawObject, WatchCache};
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::metadata::{MetadataEvent, MetadataWatch};
 use skiff_kube::{ByteStream, Error, Loopback, LoopbackServer, ObjectKey, Request, Written};
 
 use super::Client;
-use crate::cache::{Cache, CacheWatcher, Change};
+use crate::cache::{Cache, CacheWatcher, Change, IndexBy};
 use crate::offload;
 use crate::ownership::MetadataFeed;
 use crate::resource::Resource;
+use crate::selector::node_name_field;
 use crate::server::ApiServer;
 use crate::storage::Stored;
 
@@ -154,6 +155,26 @@ impl WatchCache for SharedCache {
 
     fn controlled_by(&self, uid: &str) -> Vec<Arc<dyn RawObject>> {
         self.synced().controlled(uid).into_iter().map(raw).collect()
+    }
+
+    fn by_index(&self, query: IndexQuery<'_>) -> Option<Vec<Arc<dyn RawObject>>> {
+        let cache = self.synced();
+        let objects = match query {
+            IndexQuery::Labels(namespace, labels) if !namespace.is_empty() => {
+                cache.with_rarest_label(namespace, labels)?
+            }
+            // The selectable fields of a custom resource change with its CRD.
+            IndexQuery::Field(name, value) if self.resource.custom.is_none() => {
+                // Name and namespace come first.
+                let field = 2 + self.resource.fields.iter().position(|field| field.name == name)?;
+                match Some(field) == node_name_field(&self.resource) && !value.is_empty() {
+                    true => cache.on_node(value),
+                    false => cache.by_index(IndexBy::Field(field), value),
+                }
+            }
+            _ => return None,
+        };
+        Some(objects.into_iter().map(raw).collect())
     }
 
     async fn snapshot(&self) -> Result<(Vec<Arc<dyn RawObject>>, i64), Error> {

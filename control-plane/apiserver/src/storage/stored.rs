@@ -225,8 +225,12 @@ impl Stored {
         name: &str,
         list: fn(&Stored) -> BTreeSet<Reference>,
     ) -> bool {
-        let all = self.references.get_or_init(|| list(self).into_iter().collect());
-        all.binary_search_by(|(of, named)| (*of, &**named).cmp(&(resource, name))).is_ok()
+        self.references(list).binary_search_by(|(of, named)| (*of, &**named).cmp(&(resource, name))).is_ok()
+    }
+
+    /// All that it [refers to](Stored::refers_to).
+    pub(crate) fn references(&self, list: fn(&Stored) -> BTreeSet<Reference>) -> &[Reference] {
+        self.references.get_or_init(|| list(self).into_iter().collect())
     }
 
     /// Approximate memory use, in bytes.

@@ -94,6 +94,7 @@ impl Controller for DaemonSetController {
         let pod_spec = pod.spec.get_or_insert_default();
         add_daemon_tolerations(pod_spec);
         let nodes = self.placements(&NodeConstraints::of(pod_spec)).await?;
+        context.report_scan(nodes.len());
         let pods = PodSummary::all(&manager.claim(&self.pods).await?)?;
         let min_ready_seconds = spec.min_ready_seconds.unwrap_or(0).into();
         let state =

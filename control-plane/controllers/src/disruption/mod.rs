@@ -197,8 +197,9 @@ impl Controller for DisruptionController {
         let Some(cached) = self.budgets.get(key) else { return Ok(None) };
         let budget = cached.decode()?;
         let Some(spec) = &budget.spec else { return Ok(None) };
-        let (mut pods, selector) = (self.pods.list(&key.namespace), selector(&cached));
-        pods.retain(|pod| selector.as_ref().is_some_and(|selector| selector.matches(|key| pod.label(key))));
+        let pods =
+            selector(&cached).map(|selector| self.pods.select(&key.namespace, &selector)).unwrap_or_default();
+        context.report_scan(pods.len());
         let pods = PodSummary::all(&pods)?;
         let counts = self.expected_pod_count(&**context.client(), spec, &pods).await;
         let status = match &counts {

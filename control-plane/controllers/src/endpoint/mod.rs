@@ -57,7 +57,7 @@ struct EndpointSliceController {
     endpoints: Lister<Endpoints>,
     nodes: Lister<Node>,
     /// The selector of each Service, so that a pod event decodes nothing.
-    selectors: Mutex<HashMap<ObjectKey, Selector>>,
+    selectors: Mutex<BTreeMap<ObjectKey, Selector>>,
     /// The Services with Topology Aware Routing, and whether their last event said that they have hints.
     topology_aware: Mutex<HashMap<ObjectKey, Option<bool>>>,
 }
@@ -122,12 +122,14 @@ impl EndpointSliceController {
 
     /// The Services that select a pod before or after an event.
     fn on_pod_event(&self, event: &WatchEvent<Pod>) -> Vec<ObjectKey> {
-        let selects = |(key, selector): &(&ObjectKey, &Selector)| {
-            event
-                .objects()
-                .any(|pod| key.namespace == pod.namespace() && selector.matches(|label| pod.label(label)))
-        };
-        self.selectors.lock().iter().filter(selects).map(|(key, _)| key.clone()).collect()
+        let Some(pod) = event.objects().next() else { return Vec::new() };
+        let selectors = self.selectors.lock();
+        selectors
+            .range(ObjectKey::new(pod.namespace(), "")..)
+            .take_while(|(key, _)| key.namespace == pod.namespace())
+            .filter(|(_, selector)| event.objects().any(|pod| selector.matches(|label| pod.label(label))))
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     fn on_node_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
@@ -184,8 +186,7 @@ impl Controller for EndpointSliceController {
         };
         self.nodes.wait_for_sync().await?;
         let Some(selector) = pod_selector(&service) else { return Ok(None) };
-        let mut pods = self.pods.list(service.namespace());
-        pods.retain(|pod| selector.matches(|label| pod.label(label)));
+        let pods = self.pods.select(service.namespace(), &selector);
         let families = service.spec.as_ref().and_then(|spec| non_empty(spec.ip_families.clone()?));
         let families = families.unwrap_or_else(|| vec!["IPv4".to_owned()]);
         for slice in self.slices.of_service(key)? {
@@ -203,12 +204,14 @@ impl Controller for EndpointSliceController {
             let mut backends = backends::of(&service, &pods, family).inspect_err(report)?;
             if topology::is_enabled(&service) {
                 let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
+                context.report_scan(nodes.len());
                 let hinted = topology::assign(&mut backends, &nodes, |node| self.zone(node));
                 if index == 0 {
                     self.report_hints(context, &service, hinted);
                 }
             }
             let backends = self.with_dns_nodes(&service, family, backends);
+            context.report_scan(pods.len().max(backends.len()));
             endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
                 self.zone(node)
             })

@@ -32,7 +32,7 @@ pub use self::config::NodeLifecycleConfig;
 use self::health::NodeHealthMap;
 pub use self::local::LocalHeartbeats;
 use self::tainteviction::{Eviction, TimedTaint, evict_if_due};
-use self::zone::EvictionLimiter;
+use self::zone::{EvictionLimiter, ZoneStates};
 use crate::manager::ControllerContext;
 
 /// The longest time until a node that was denied its NoExecute taint is considered again.
@@ -53,6 +53,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         pods: context.lister()?,
         health,
         evicting: Mutex::default(),
+        zones: Mutex::default(),
         limiter: Mutex::default(),
         clock: Mutex::default(),
     });
@@ -69,6 +70,7 @@ struct NodeLifecycleController {
     /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them. With each,
     /// the Unix times at which its NoExecute taints were first observed, by their keys.
     evicting: Mutex<HashMap<String, HashMap<String, i64>>>,
+    zones: Mutex<ZoneStates>,
     limiter: Mutex<EvictionLimiter>,
     clock: Mutex<JumpDetector>,
 }
@@ -99,11 +101,22 @@ fn ready_condition(node: &Cached<Node>) -> Option<NodeCondition> {
 
 impl NodeLifecycleController {
     fn on_node_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
-        let heartbeat = |node| ready_condition(node).map(|ready| ready.last_heartbeat_time);
-        if let Some(new) = &event.new
-            && event.old.as_ref().is_none_or(|old| heartbeat(old) != heartbeat(new))
+        if let Some(old) = &event.old {
+            self.zones.lock().remove(old.name());
+        }
+        let Some(new) = &event.new else { return event.keys() };
+        let ready = ready_condition(new);
+        if new.label(zone::EXCLUDE_DISRUPTION).is_none() {
+            let is_ready = ready.as_ref().is_some_and(|ready| ready.status == "True");
+            self.zones.lock().set(new.name(), zone::key(|name| new.label(name)), is_ready);
+        }
+        let heartbeat = ready.map(|ready| ready.last_heartbeat_time);
+        if event
+            .old
+            .as_ref()
+            .is_none_or(|old| ready_condition(old).map(|ready| ready.last_heartbeat_time) != heartbeat)
         {
-            self.health.lock().observe_status(new.name(), heartbeat(new).is_some(), Instant::now());
+            self.health.lock().observe_status(new.name(), heartbeat.is_some(), Instant::now());
         }
         event.keys()
     }
@@ -188,22 +201,17 @@ impl NodeLifecycleController {
         if !is_not_ready(node) {
             return None;
         }
-        // The cache may not show yet that this one is not ready.
-        let is_ready = |other: &Cached<Node>| {
-            other.name() != node.name() && ready_condition(other).is_some_and(|ready| ready.status == "True")
-        };
-        let mut nodes = self.nodes.all();
-        nodes.retain(|other| other.label(zone::EXCLUDE_DISRUPTION).is_none());
-        if !nodes.is_empty() && !nodes.iter().any(is_ready) {
+        let zone = zone::key(|name| node.label(name));
+        // The watch may not show yet that this one is not ready.
+        let (in_cluster, in_zone) = self.zones.lock().counts(zone, node.name());
+        if in_cluster.nodes > 0 && in_cluster.ready == 0 {
             return Some(ZONE_RECHECK);
         }
         if taints::of(node).iter().any(taints::is_eviction_taint) {
             return None;
         }
-        let zone = zone::key(|name| node.label(name));
-        nodes.retain(|other| zone::key(|name| other.label(name)) == zone);
-        let not_ready = nodes.iter().filter(|other| !is_ready(other)).count();
-        let Some(interval) = zone::eviction_interval(&self.config, nodes.len(), not_ready) else {
+        let not_ready = in_zone.nodes - in_zone.ready;
+        let Some(interval) = zone::eviction_interval(&self.config, in_zone.nodes, not_ready) else {
             return Some(ZONE_RECHECK);
         };
         self.limiter.lock().delay(zone, interval, Instant::now()).map(|delay| delay.min(ZONE_RECHECK))
@@ -238,8 +246,8 @@ impl NodeLifecycleController {
             return Ok(None);
         }
         let mut delays = Vec::new();
-        for cached in self.pods.all() {
-            if self.pods.node_name(&cached) != node.name() || cached.is_deleting() {
+        for cached in self.pods.on_node(node.name()) {
+            if cached.is_deleting() {
                 continue;
             }
             let pod = match cached.decode() {
@@ -281,6 +289,8 @@ impl Controller for NodeLifecycleController {
     }
 
     fn watches(&self) -> Vec<Watch<'_>> {
+        // A relist reports no deletions.
+        *self.zones.lock() = ZoneStates::default();
         vec![
             self.nodes.watch(|event| self.on_node_event(event)),
             self.leases.watch(|event| self.on_lease_event(event)),

@@ -41,6 +41,53 @@ pub(super) fn eviction_interval(
     Duration::try_from_secs_f64(rate.recip()).ok()
 }
 
+#[derive(Clone, Copy, Default)]
+pub(super) struct NodeCount {
+    pub(super) nodes: usize,
+    pub(super) ready: usize,
+}
+
+/// The nodes that count towards the health of each zone and of the cluster.
+#[derive(Default)]
+pub(super) struct ZoneStates {
+    /// The zone of each, and whether it is ready.
+    nodes: HashMap<String, ([String; 2], bool)>,
+    zones: HashMap<[String; 2], NodeCount>,
+    ready: usize,
+}
+
+impl ZoneStates {
+    pub(super) fn set(&mut self, node: &str, zone: [&str; 2], is_ready: bool) {
+        self.remove(node);
+        let zone = zone.map(str::to_owned);
+        let count = self.zones.entry(zone.clone()).or_default();
+        count.nodes += 1;
+        count.ready += usize::from(is_ready);
+        self.ready += usize::from(is_ready);
+        self.nodes.insert(node.to_owned(), (zone, is_ready));
+    }
+
+    pub(super) fn remove(&mut self, node: &str) {
+        let Some((zone, was_ready)) = self.nodes.remove(node) else { return };
+        self.ready -= usize::from(was_ready);
+        if let Some(NodeCount { nodes, ready }) = self.zones.remove(&zone).filter(|count| count.nodes > 1) {
+            self.zones.insert(zone, NodeCount { nodes: nodes - 1, ready: ready - usize::from(was_ready) });
+        }
+    }
+
+    /// The counts of the cluster and of a zone, given that one node is not ready.
+    pub(super) fn counts(&self, zone: [&str; 2], not_ready: &str) -> (NodeCount, NodeCount) {
+        let zone = zone.map(str::to_owned);
+        let mut in_cluster = NodeCount { nodes: self.nodes.len(), ready: self.ready };
+        let mut in_zone = self.zones.get(&zone).copied().unwrap_or_default();
+        if let Some((its_zone, true)) = self.nodes.get(not_ready) {
+            in_cluster.ready -= 1;
+            in_zone.ready -= usize::from(*its_zone == zone);
+        }
+        (in_cluster, in_zone)
+    }
+}
+
 /// When a node of each zone last got its NoExecute taint.
 #[derive(Default)]
 pub(super) struct EvictionLimiter(HashMap<[String; 2], Instant>);
@@ -87,6 +134,27 @@ mod tests {
         for eviction_rate in [0.0, -1.0, 1e-300] {
             assert_eq!(seconds(NodeLifecycleConfig { eviction_rate, ..config })((2, 1)), None);
         }
+    }
+
+    #[test]
+    fn nodes_are_counted_as_they_fail_move_and_go() {
+        let mut zones = ZoneStates::default();
+        let counts = |zones: &ZoneStates, not_ready: &str| {
+            let (cluster, zone) = zones.counts(["", "a"], not_ready);
+            [cluster.nodes, cluster.ready, zone.nodes, zone.ready]
+        };
+        for (node, zone, is_ready) in
+            [("1", "a", true), ("2", "a", true), ("2", "a", false), ("3", "b", true)]
+        {
+            zones.set(node, ["", zone], is_ready);
+        }
+        assert_eq!(
+            ["1", "2", "3"].map(|node| counts(&zones, node)),
+            [[3, 1, 2, 0], [3, 2, 2, 1], [3, 1, 2, 1]]
+        );
+        zones.set("1", ["", "b"], true);
+        zones.remove("2");
+        assert_eq!((counts(&zones, "2"), zones.zones.len()), ([2, 2, 0, 0], 1));
     }
 
     #[test]

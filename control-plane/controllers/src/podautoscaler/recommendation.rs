@@ -6,6 +6,7 @@ use futures::future::join_all;
 use skiff_apimachinery::selector::labels::{self, Requirement};
 use skiff_kube::api::autoscaling::v2::{MetricSpec, MetricStatus, MetricTarget, ResourceMetricSource};
 use skiff_kube::core::Pod;
+use skiff_kube::labels::Selector;
 use skiff_kube::{Cached, Object};
 
 use super::error::SelectionError;
@@ -103,8 +104,8 @@ impl HpaSync<'_> {
             return Err(SelectionError::Missing);
         }
         let requirements = labels::parse(selector)?;
-        let mut pods = self.controller.pods.list(self.hpa.namespace());
-        pods.retain(|pod| selects(&requirements, pod));
+        let parsed = Selector::from_requirements(requirements.clone());
+        let pods = self.controller.pods.select(self.hpa.namespace(), &parsed);
         self.with_state(|state| state.selector = Some(requirements));
         let hpas = self.hpas_selecting(&pods);
         if hpas.len() > 1 {

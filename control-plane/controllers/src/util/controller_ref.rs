@@ -100,13 +100,14 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
             |object: &Cached<K>| self.selector.matches(|key| object.label(key)) && is_member(object.name());
         let (mut claimed, mismatched): (Vec<_>, Vec<_>) =
             lister.controlled_by(self.owner.uid()).into_iter().partition(matches);
+        self.context.report_scan(claimed.len());
         if self.owner.is_deleting() {
             return Ok(claimed);
         }
         for object in mismatched {
             self.release(lister, &object.decode()?).await?;
         }
-        let mut orphans = lister.list(self.owner.namespace());
+        let mut orphans = lister.select(self.owner.namespace(), &self.selector);
         orphans.retain(|object| object.controller().is_none() && !object.is_deleting() && matches(object));
         if !orphans.is_empty() {
             self.recheck_deletion_timestamp().await?;

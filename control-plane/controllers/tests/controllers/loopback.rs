@@ -117,3 +117,26 @@ async fn an_informer_lists_and_watches_through_the_loopback_client() {
         timeout(TIMEOUT, changed.recv()).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_selector_finds_the_same_with_and_without_an_index() {
+    let (_cluster, client, maps, recorder) = start(&[]).await;
+    let context = ReconcileContext::new(client, recorder);
+    for (name, app, tier) in [("a", "web", "1"), ("b", "web", "2"), ("c", "db", "1")] {
+        let map =
+            json!({"metadata": {"namespace": "default", "name": name, "labels": {"app": app, "tier": tier}}});
+        context.create(&maps, &serde_json::from_value::<ConfigMap>(map).unwrap()).await.unwrap();
+    }
+    context.wait_for_cache().await.unwrap();
+    for (namespace, query, expected) in [
+        ("default", "app=web,tier=1", "a"),
+        ("default", "app=web", "ab"),
+        ("default", "app in (web,other)", "ab"),
+        ("", "app=web", "ab"),
+        ("other", "app=web", ""),
+    ] {
+        let requirements = skiff_apimachinery::selector::labels::parse(query).unwrap();
+        let found = maps.select(namespace, &skiff_kube::labels::Selector::from_requirements(requirements));
+        assert_eq!(found.iter().map(|map| map.name()).collect::<String>(), expected, "{query}");
+    }
+}
