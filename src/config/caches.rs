@@ -13,7 +13,7 @@ pub(crate) struct CacheSizes {
     pub(crate) block_cache: usize,
     /// The newest entries of the Raft log, for followers that lag.
     pub(crate) raft_log: usize,
-    /// The newest events, for watchers that lag or start in the past.
+    /// The newest events, for watchers that lag or start in the past. The row cache takes half as much.
     pub(crate) watch_history: usize,
 }
 

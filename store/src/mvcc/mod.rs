@@ -88,7 +88,7 @@ pub use unreadable::Unreadable;
 /// Settings of the state machine. None of them changes what a command does.
 #[derive(Debug, Clone)]
 pub struct MvccConfig {
-    /// Events kept in memory for watchers, in bytes.
+    /// Events kept in memory for watchers, in bytes. The row cache takes half as much, up to 8 MiB.
     pub watch_history_bytes: usize,
     /// Bytes a watcher may hold before it falls back to reading history.
     pub watcher_queue_bytes: usize,
@@ -530,7 +530,7 @@ fn load(engine: &dyn Engine, config: &MvccConfig) -> Result<(View, Compaction)> 
     let snapshot = engine.snapshot();
     let compaction = Compaction::load(snapshot.as_ref())?;
     let state = State::load(snapshot.as_ref(), &compaction.stored, config.index_file.as_deref())?;
-    Ok((View::new(state, snapshot), compaction))
+    Ok((View::new(state, snapshot, config.watch_history_bytes / 2), compaction))
 }
 
 #[cfg(test)]

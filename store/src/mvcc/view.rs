@@ -56,8 +56,8 @@ const MIN_CHANGES: usize = 4096;
 
 impl View {
     /// A view of what an engine snapshot holds.
-    pub(crate) fn new(state: State, snapshot: Arc<dyn Snapshot>) -> Self {
-        Self::with_cache(state, snapshot, Arc::default())
+    pub(crate) fn new(state: State, snapshot: Arc<dyn Snapshot>, row_cache_bytes: usize) -> Self {
+        Self::with_cache(state, snapshot, Arc::new(RowCache::new(row_cache_bytes)))
     }
 
     /// A view of what has become of this one.

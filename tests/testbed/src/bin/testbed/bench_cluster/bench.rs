@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use skiff_test_support::hosts::done;
+use skiff_testbed::measure::memory;
 use skiff_testbed::{BUSYBOX, Host};
 
 use super::Flags;
@@ -18,6 +19,7 @@ pub(super) struct ControlPlane {
     /// A Deployment's pods, created and bound.
     pub(super) replicas: f64,
     pub(super) idle_mib: f64,
+    pub(super) idle_anonymous_mib: f64,
     pub(super) end_mib: f64,
 }
 
@@ -76,6 +78,7 @@ fn run(flags: &Flags, host: &Host, kubeconfig: &str, arguments: &str) -> Results
 /// `pids` are the control plane's processes on the host.
 pub(super) fn control_plane(flags: &Flags, host: &Host, kubeconfig: &str, pids: &[u32]) -> ControlPlane {
     let Flags { pods, nodes, clients, .. } = flags;
+    let idle_anonymous_mib: f64 = pids.iter().map(|pid| memory(host, *pid).anonymous_mib).sum();
     let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
     let arguments =
         format!("--pods={pods} --replicas={pods} --nodes={nodes} --clients={clients} --pid={pids}");
@@ -88,6 +91,7 @@ pub(super) fn control_plane(flags: &Flags, host: &Host, kubeconfig: &str, pids: 
         gets: rate("get"),
         replicas: rate("replica"),
         idle_mib: results.figure("memory at the beginning"),
+        idle_anonymous_mib,
         end_mib: results.figure("memory at the end"),
     }
 }

@@ -43,6 +43,7 @@ pub(super) fn print(flags: &Flags, versions: &str, rounds: &[Round]) {
     row("pod gets a second", |run| run.gets);
     row("a Deployment's pods created and bound, a second", |run| run.replicas);
     row("idle control plane, MiB", |run| run.idle_mib);
+    row("of that anonymous, MiB", |run| run.idle_anonymous_mib);
     row(&format!("after {} pods, MiB", 2 * pods), |run| run.end_mib);
 
     if flags.control_plane_only {
