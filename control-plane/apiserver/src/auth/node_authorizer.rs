@@ -206,3 +206,39 @@ impl Nodes {
         !namespace.is_empty() && self.pods.on_node(node).iter().any(refers)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::storage::Storage;
+    use crate::webhook::WebhookClient;
+
+    #[tokio::test]
+    async fn a_volumes_secret_is_granted_while_a_pod_of_the_node_claims_it() {
+        let (registry, storage) = (Registry::builtin(), Storage::new(crate::testing::store()));
+        let webhooks = Arc::new(WebhookClient::new(&registry, Default::default()).unwrap());
+        let caches = Caches::new(storage.clone(), webhooks, tokio::sync::watch::channel(false).1);
+        let nodes = Nodes::new(&registry, &caches).unwrap();
+        let put = async |prefix: &str, key: &str, at: i64, object: Value| {
+            storage.put(prefix, key, at, object.to_string().into(), 0).await.unwrap();
+            storage.revision().await.unwrap()
+        };
+        let spec =
+            json!({"nodeName": "n", "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]});
+        let pod = json!({"metadata": {"namespace": "a", "name": "p"}, "spec": spec});
+        nodes.pods.wait_for_revision(put("pods", "a/p", 0, pod).await).await.unwrap();
+        let mut at = 0;
+        for (namespace, claim, is_granted) in [("a", "other", false), ("a", "c", true), ("b", "c", false)] {
+            let csi = json!({"nodeStageSecretRef": {"namespace": "csi", "name": "s"}});
+            let spec = json!({"claimRef": {"namespace": namespace, "name": claim}, "csi": csi});
+            at = put("persistentvolumes", "v", at, json!({"metadata": {"name": "v"}, "spec": spec})).await;
+            nodes.volumes.wait_for_revision(at).await.unwrap();
+            assert_eq!(nodes.is_related("n", "secrets", "csi", "s"), is_granted);
+            assert!(
+                !nodes.is_related("m", "secrets", "csi", "s") && !nodes.is_related("n", "secrets", "a", "s")
+            );
+        }
+    }
+}

@@ -136,7 +136,7 @@ impl Engine {
                 Ok(Attempt::Done(target.view(&live).into()))
             }
             false => {
-                // The watch cache decodes the result meanwhile, and only a Service has allocations to release.
+                // The watch cache may decode the result meanwhile, and only a Service has allocations to release.
                 if resource.builtin() != "Service" {
                     live = Value::Null;
                 }
