@@ -1,8 +1,8 @@
 //! Small files, written atomically.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 /// Who may read a file.
@@ -24,31 +24,14 @@ pub(crate) fn write(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<(
 fn replace(path: &Path, bytes: &[u8], readers: Readers) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    // A file left by a crash would keep its permissions.
-    match fs::remove_file(&beside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mode = if readers == Readers::Owner { 0o600 } else { 0o644 };
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    File::open(dir)?.sync_all()
+    skiff_files::replace(path, bytes, if readers == Readers::Owner { 0o600 } else { 0o644 })
 }
 
 /// Reads a file up to a size limit; `None` if missing.
 pub(crate) fn read(path: &Path, most: u64) -> io::Result<Option<Vec<u8>>> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()));
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(named)?,
-    };
-    let mut bytes = Vec::new();
-    file.take(most + 1).read_to_end(&mut bytes).map_err(named)?;
+    let Some(bytes) = skiff_files::read_prefix(path, most + 1).map_err(named)? else { return Ok(None) };
     if bytes.len() as u64 > most {
         return Err(named(io::Error::new(
             io::ErrorKind::FileTooLarge,

@@ -45,15 +45,8 @@ pub mod token;
 pub mod tunnels;
 pub mod vip;
 
+use skiff_files::try_blocking as blocking;
+
 // Former names.
 #[doc(hidden)]
 pub use self::cluster_history as lineage;
-
-/// Runs blocking work off the async workers.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| format!("a blocking task was aborted: {error}"))?
-}

@@ -18,10 +18,3 @@ pub(crate) async fn fill_database(from: &Path, to: &Endpoint, scratch: &Path) ->
     let result = migrate(&options, scratch, &Progress::new()).await;
     result.map(drop).map_err(|error| error.without_flag().to_string())
 }
-
-/// Runs blocking work off the async workers.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| format!("background task failed: {error}"))?
-}

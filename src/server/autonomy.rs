@@ -10,6 +10,7 @@ use skiff_agent::balancer::BalancerOptions;
 use skiff_agent::join::{Identity, JoinOptions, Node};
 use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::files;
+use skiff_files::try_blocking;
 use skiff_token::Token;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -19,7 +20,6 @@ use super::identity::ServerIdentity;
 use super::node::{claim_agent_dir, own_node};
 use crate::agent::connection;
 use crate::agent::node::{Fault, Joined, ManagedRuntime, Options, keep_running};
-use crate::datastore::blocking;
 
 /// The node of a server that is not ready yet.
 #[derive(Default)]
@@ -74,7 +74,7 @@ impl EarlyNode {
 impl Attempt {
     async fn run(self) -> Result<Infallible, Fault> {
         let dir = self.options.dir.clone();
-        let _lock = blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
+        let _lock = try_blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
         let seed = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed)).await.map_err(Fault::Temporary)?;
         let server = connection::join_address(&balancer).map_err(Fault::Temporary)?;

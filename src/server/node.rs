@@ -20,6 +20,7 @@ use skiff_control_plane::node_roles::NodeRoles;
 use skiff_control_plane::pki::Ca;
 use skiff_control_plane::supervisor::{Role, Supervisor};
 use skiff_controllers::LocalHeartbeats;
+use skiff_files::try_blocking;
 use skiff_token::Token;
 use tokio::sync::watch;
 
@@ -28,7 +29,6 @@ use super::identity::ServerIdentity;
 use crate::agent::connection::{self, FOLLOW_INTERVAL};
 use crate::agent::node::{self, Fault, Joined, ManagedRuntime, Options, keep_running};
 use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
-use crate::datastore::blocking;
 use crate::process::{self, DirLock};
 use skiff_net::serve::Stop;
 
@@ -109,7 +109,7 @@ impl ServerNode {
     async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
         node::check(&self.options, &self.node, &self.cluster.cluster).await?;
         let dir = self.options.dir.clone();
-        let _lock = blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
+        let _lock = try_blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed.clone())).await;
         let balancer = balancer.map_err(Fault::Temporary)?;
@@ -163,7 +163,7 @@ impl ServerNode {
     /// Always with the token: the saved state may predate a rotation, a reset or a restore.
     async fn join(&self, balancer: &Balancer, token: Token) -> Result<Arc<Identity>, String> {
         let file = self.node.password_file.clone();
-        let password = blocking(move || node_password(&file).map_err(|e| e.to_string())).await?;
+        let password = try_blocking(move || node_password(&file).map_err(|e| e.to_string())).await?;
         self.supervisor.reserve_node_name(&self.node.name, password).await.map_err(|e| e.to_string())?;
         let server = connection::join_address(balancer)?;
         let options = JoinOptions::new(server, token, self.node.clone(), self.options.dir.clone());
@@ -172,7 +172,7 @@ impl ServerNode {
 
     async fn credentials(&self) -> Result<Credentials, String> {
         let supervisor = self.supervisor.clone();
-        blocking(move || {
+        try_blocking(move || {
             let path = supervisor.layout.agent_token();
             let token = files::read_line(&path)?.unwrap_or_default().parse();
             Ok(Credentials {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
+use skiff_files::try_blocking;
 use skiff_store_tools::etcdutl::ScratchDir;
 use skiff_takeover::manifests::UserFiles;
 use skiff_takeover::{Cluster, Error, Report, is_empty};
@@ -13,7 +14,6 @@ use super::k3s::{K3s, invalid};
 use super::target::Target;
 use super::{TakeoverArgs, notes, remove};
 use crate::agent::{self, PASSWORD_FILE, node};
-use crate::datastore::blocking;
 use crate::process;
 use crate::server::takeover::NewServer;
 
@@ -107,7 +107,7 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
 
     let (from, to, snapshot) =
         (k3s.data_dir.clone(), args.data_dir.clone(), cluster.as_ref().map(|one| one.snapshot.clone()));
-    let target = blocking(move || {
+    let target = try_blocking(move || {
         target.begin(places)?;
         written.iter().try_for_each(|(path, contents)| files::write(path, contents))?;
         user_files.copy(&from, &to).map_err(|error| error.to_string())?;

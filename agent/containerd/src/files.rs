@@ -6,21 +6,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use skiff_apimachinery::text;
+pub(crate) use skiff_files::blocking;
 
 use crate::Error;
 
 /// The largest text file that is read.
 const MAX_TEXT: usize = 1 << 20;
-
-/// Runs file operations off the async workers.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and drops the caller too.
-        Err(Err(_)) => std::future::pending().await,
-    }
-}
 
 /// Replaces a file atomically with one that only its owner can read. Tells whether that was a
 /// change; a file that is right already is not written, so a full disk does not matter.

@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_files::blocking;
 use skiff_kube::Client;
 use skiff_kube::api::storage::v1::CSIDriver;
 use skiff_kube::core::{CSIVolumeSource, Node, PersistentVolume, Pod};
@@ -178,15 +179,6 @@ impl Csi {
     /// The last measurements of a pod's CSI volumes. Does no I/O.
     pub fn stats(&self, pod_uid: &str) -> Vec<VolumeStats> {
         self.0.state.borrow().mounts_of(pod_uid).filter_map(|mount| mount.stats.lock().clone()).collect()
-    }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and is about to drop the caller.
-        Err(_) => std::future::pending().await,
     }
 }
 

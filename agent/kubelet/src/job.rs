@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
+pub(crate) use skiff_files::blocking;
 use skiff_kube::Task;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -33,16 +34,6 @@ impl<T: Send + 'static> Job<T> {
     /// Its result, once. If it has panicked, so does the worker, which would otherwise wait forever.
     pub(crate) fn take(&self) -> Option<T> {
         self.result.lock().take().map(|result| result.unwrap_or_else(|panic| resume_unwind(panic)))
-    }
-}
-
-/// Runs what blocks off the async workers.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => resume_unwind(panic),
-        // The runtime is shutting down.
-        Err(Err(_)) => std::future::pending().await,
     }
 }
 

@@ -29,6 +29,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 pub use ipnet::IpNet;
+use skiff_files::blocking;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -175,14 +176,4 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()?;
     std::fs::rename(&new, path)?;
     std::fs::File::open(dir)?.sync_all()
-}
-
-/// Runs file operations off the async workers.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and drops the caller too.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }

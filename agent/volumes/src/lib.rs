@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skiff_files::blocking;
 use skiff_kube::api::authentication::v1::{TokenRequestSpec, TokenRequestStatus};
 use skiff_kube::core::{ConfigMap, Secret};
 use skiff_kube::{Backoff, Error};
@@ -138,15 +139,6 @@ async fn in_pod_dir(
         resolved => work(&resolved.context("resolve", &pod_dir).map_err(TearDownError::Remove)?),
     })
     .await
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and is about to drop the caller.
-        Err(_) => std::future::pending().await,
-    }
 }
 
 async fn with_timeout<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

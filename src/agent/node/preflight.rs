@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 
 use skiff_agent::ClusterSettings;
 use skiff_agent::join::Node;
+use skiff_files::try_blocking;
 use skiff_preflight::node::{Error, Requirements};
 use tokio::net::TcpListener;
 
 use super::options::Config;
 use super::{Fault, Options};
-use crate::datastore::blocking;
 
 /// Checks that the node could start. Its only side effect is that, after a takeover, K3s's kubelet folder is adopted.
 pub(crate) async fn check(options: &Options, node: &Node, cluster: &ClusterSettings) -> Result<(), Fault> {
@@ -25,7 +25,7 @@ pub(super) async fn prepare(
     let config = options.config(node, cluster).map_err(Fault::Permanent)?;
     let (takeover, root) = (options.finished_takeover.clone(), config.kubelet.root_dir.clone());
     // Not by `skiff takeover` itself, during which K3s's pods may still run.
-    let adopted = blocking(move || match takeover.exists() {
+    let adopted = try_blocking(move || match takeover.exists() {
         true => skiff_kubelet::adopt_root(&root).map_err(|error| error.to_string()),
         false => Ok(()),
     });

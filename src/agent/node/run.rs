@@ -16,6 +16,7 @@ use skiff_cgroups::Driver;
 use skiff_containerd::{Containerd, ImageFailures};
 use skiff_control_plane::files;
 use skiff_cri::Cri;
+use skiff_files::try_blocking;
 use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient, Object, Task};
@@ -30,7 +31,6 @@ use tokio::time::timeout;
 use super::network::{Network, changed, pod_cidrs};
 use super::options::Config;
 use super::{Fault, Options, TunnelPolicy, keep_running, preflight};
-use crate::datastore::blocking;
 use crate::process;
 
 /// How long the kubelet waits for the archives of `agent/images`; their import continues after that.
@@ -169,7 +169,7 @@ impl Joined {
         config.complete_containerd(cluster);
         process::raise_open_files();
         let static_pods = self.options.static_pod_dir();
-        blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
+        try_blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
         let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
         let client: Arc<dyn Client> =
             Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
@@ -189,7 +189,7 @@ impl Joined {
         if has_flannel {
             let dir = config.containerd.cni_conf_dir();
             let configured =
-                blocking(move || Ok(configured_pod_cidrs(&dir))).await.map_err(Fault::Temporary)?;
+                try_blocking(move || Ok(configured_pod_cidrs(&dir))).await.map_err(Fault::Temporary)?;
             kubelet.set_former_pod_cidrs([configured, self.lost_pod_cidrs.lock().clone()].concat());
         }
         if let Some(send) = self.local_heartbeat.get() {
@@ -230,7 +230,8 @@ impl Joined {
             return Ok(None);
         }
         let (dir, node) = (self.options.dir.clone(), self.node.name.clone());
-        let autonomy = blocking(move || Ok(Autonomy::open(&dir, &node))).await.map_err(Fault::Temporary)?;
+        let autonomy =
+            try_blocking(move || Ok(Autonomy::open(&dir, &node))).await.map_err(Fault::Temporary)?;
         *self.runtime.autonomy.lock() = Some(autonomy.clone());
         Ok(Some(autonomy))
     }
@@ -335,7 +336,7 @@ async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fau
     );
     let file = config.containerd.crictl_config();
     let cni_dir =
-        blocking(move || files::write(&file, text.as_bytes()).map(|()| skiff_containerd::cni_bin_dir()))
+        try_blocking(move || files::write(&file, text.as_bytes()).map(|()| skiff_containerd::cni_bin_dir()))
             .await;
     let cni_bin_dir = cni_dir.map_err(Fault::Temporary)?;
     Ok(Runtime { cri: Cri::new(socket, images), cni_bin_dir, image_failures: None })

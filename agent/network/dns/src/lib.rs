@@ -49,6 +49,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use skiff_files::blocking;
 use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::core::{ConfigMap, Node, ObjectReference, Service};
 use skiff_kube::events::Recorder;
@@ -246,14 +247,4 @@ pub async fn remove() {
 /// Ends the process that listens at a [`Config::control_socket`], if there is one.
 pub async fn stop_process(control_socket: &Path) {
     handover::stop(control_socket).await;
-}
-
-/// Runs file operations off the async workers.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and drops the caller too.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }

@@ -35,6 +35,7 @@ mod topology;
 
 use std::io;
 
+use skiff_files::blocking;
 use skiff_nftables::CommandError;
 
 pub use controller::{Config, Controller, Start, remove};
@@ -54,14 +55,4 @@ enum Error {
     Conntrack(io::Error),
     #[error("the network policy controller has stopped")]
     Stopped,
-}
-
-/// Runs what blocks off the async workers.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }

@@ -35,16 +35,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use skiff_files::blocking;
+
 pub use config::{Config, Conntrack, NodePortAddresses, Options};
 pub use run::{Sources, cleanup, run};
 pub use sysctl::configure_conntrack;
-
-/// Runs work that blocks.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down.
-        Err(Err(_)) => std::future::pending().await,
-    }
-}
