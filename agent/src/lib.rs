@@ -22,6 +22,7 @@ mod directory;
 mod files;
 pub mod health;
 pub mod join;
+pub mod layout;
 mod reason;
 mod settings;
 pub mod tunnels;

@@ -3,14 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipnet::IpNet;
-use skiff_agent::{NodeSettings, ServerAddress};
+use skiff_agent::ServerAddress;
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::node_address;
 use skiff_token::Token;
 
-use super::node;
-use crate::cli::{Settings, value};
+use super::node_options;
+use crate::cli::Settings;
 use crate::server::config::{addresses, port, secret};
 use skiff_telemetry::logging::LogOptions;
 
@@ -32,7 +31,7 @@ pub(super) struct Config {
     /// The balancer's port.
     pub(super) balancer_port: u16,
     /// The node's directories, and how it runs pods.
-    pub(super) options: Arc<node::Options>,
+    pub(super) options: Arc<skiff_node::Options>,
     /// Logs.
     pub(super) log: LogOptions,
     /// Warnings to log once there is a logger.
@@ -64,7 +63,7 @@ impl Config {
             node_ips: addresses(settings, "node-ip")?,
             flannel_iface: Some(settings.text("flannel-iface").to_owned()).filter(|name| !name.is_empty()),
             balancer_port: port(settings, "lb-server-port")?,
-            options: Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)),
+            options: Arc::new(node_options(settings, &data_dir, &mut warnings)),
             log: LogOptions::for_server(
                 settings.bool("debug") || settings.int("v") >= 4,
                 settings.text("log"),
@@ -73,11 +72,6 @@ impl Config {
             warnings,
         })
     }
-}
-
-/// The servers' `--cluster-cidr`, the primary family first. An invalid one is reported when the node starts.
-pub(super) fn cluster_cidrs(settings: &NodeSettings) -> Vec<IpNet> {
-    value::list(&settings.cluster.cluster_cidr).iter().filter_map(|cidr| cidr.parse().ok()).collect()
 }
 
 #[cfg(test)]

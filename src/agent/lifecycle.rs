@@ -5,16 +5,16 @@ use std::sync::Arc;
 use skiff_agent::autonomy::SERVER_TIMEOUT;
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_id};
+use skiff_agent::layout::{EMBEDDED_MARK, PASSWORD_FILE, SERVERS_FILE};
 use skiff_agent::{NodeSettings, follow_servers, learn_settings};
 use skiff_control_plane::fallback_address;
 use skiff_control_plane::node_address::{self, AddressMonitor};
+use skiff_node::connection::{self, FOLLOW_INTERVAL};
+use skiff_node::{Joined, ManagedRuntime, TunnelPolicy, cluster_cidrs};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::config::{Config, cluster_cidrs};
-use super::connection::{self, FOLLOW_INTERVAL};
-use super::node::{Joined, ManagedRuntime, TunnelPolicy};
-use super::{EMBEDDED_MARK, PASSWORD_FILE, SERVERS_FILE};
+use super::config::Config;
 use crate::process;
 
 /// Runs an agent until a signal or a fatal error.
@@ -139,7 +139,7 @@ fn detect_node(config: &Config) -> Result<(Node, bool), String> {
         false => config.node.clone(),
     };
     let (addresses, is_fallback) = match addresses(config) {
-        Err(cause) if config.options.is_autonomous() => {
+        Err(cause) if config.options.is_autonomous => {
             let address = fallback_address::choose();
             tracing::warn!("{cause}; the node uses {address} until the network is up");
             (vec![address], true)
@@ -202,6 +202,6 @@ async fn join(config: &Config, node: Node, balancer: &Balancer) -> Result<(Arc<I
     };
     tokio::select! {
         joined = Identity::join(options.clone()) => Ok((joined.map_err(|error| error.to_string())?, false)),
-        Ok(Some(identity)) = resumed, if config.options.is_autonomous() => Ok((identity, true)),
+        Ok(Some(identity)) = resumed, if config.options.is_autonomous => Ok((identity, true)),
     }
 }

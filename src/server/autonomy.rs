@@ -11,6 +11,8 @@ use skiff_agent::join::{Identity, JoinOptions, Node};
 use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::files;
 use skiff_files::try_blocking;
+use skiff_node::connection;
+use skiff_node::{Fault, Joined, ManagedRuntime, Options, keep_running};
 use skiff_token::Token;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -18,8 +20,6 @@ use tokio::task::JoinSet;
 use super::config::Config;
 use super::identity::ServerIdentity;
 use super::node::{claim_agent_dir, own_node};
-use crate::agent::connection;
-use crate::agent::node::{Fault, Joined, ManagedRuntime, Options, keep_running};
 
 /// The node of a server that is not ready yet.
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl EarlyNode {
     /// It does nothing without the flag, at a first start, or if it is stopped soon.
     pub(super) fn start(config: &Config, identity: &ServerIdentity) -> EarlyNode {
         let mut early = EarlyNode::default();
-        if let Some(options) = config.agent.clone().filter(|options| options.is_autonomous())
+        if let Some(options) = config.agent.clone().filter(|options| options.is_autonomous)
             && !rejoin::is_removed(&config.layout)
             && let Ok(Some(token)) = files::read_line(&config.layout.agent_token())
             && let Ok(token) = token.parse()

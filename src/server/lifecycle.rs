@@ -118,7 +118,7 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
     let identity = ServerIdentity::of(config)?;
     if let Some(options) = &config.agent {
         let ServerIdentity { node, addresses, .. } = &identity;
-        crate::agent::node::serve_saved_dns(options, node, addresses, &config.cluster).await;
+        skiff_node::serve_saved_dns(options, node, addresses, &config.cluster).await;
     }
     if identity.is_fallback && config.server.is_some() && !config.layout.has_member() {
         return Err(Ended::Offline(RequiredAddress::TowardsServer));

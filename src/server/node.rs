@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
+use skiff_agent::layout::{EMBEDDED_MARK, PASSWORD_FILE};
 use skiff_agent::{ServerAddress, follow_servers_as};
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::crash_loop::CrashLoop;
@@ -21,14 +22,13 @@ use skiff_control_plane::pki::Ca;
 use skiff_control_plane::supervisor::{Role, Supervisor};
 use skiff_controllers::LocalHeartbeats;
 use skiff_files::try_blocking;
+use skiff_node::connection::{self, FOLLOW_INTERVAL};
+use skiff_node::{Fault, Joined, ManagedRuntime, Options, keep_running};
 use skiff_token::Token;
 use tokio::sync::watch;
 
 use super::config::Config;
 use super::identity::ServerIdentity;
-use crate::agent::connection::{self, FOLLOW_INTERVAL};
-use crate::agent::node::{self, Fault, Joined, ManagedRuntime, Options, keep_running};
-use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
 use crate::process::{self, DirLock};
 use skiff_net::serve::Stop;
 
@@ -107,7 +107,7 @@ struct Credentials {
 
 impl ServerNode {
     async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
-        node::check(&self.options, &self.node, &self.cluster.cluster).await?;
+        skiff_node::check(&self.options, &self.node, &self.cluster.cluster).await?;
         let dir = self.options.dir.clone();
         let _lock = try_blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use skiff_agent::layout::{EMBEDDED_MARK, SERVERS_FILE};
 use skiff_control_plane::files;
 use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::layout::Layout;
@@ -15,7 +16,6 @@ use skiff_control_plane::supervisor::KnownServers;
 use skiff_control_plane::supervisor::status::{Peer, Validity};
 use skiff_net::tls::{KeyFiles, PeerClientTls, TlsOptions};
 
-use crate::agent::{EMBEDDED_MARK, SERVERS_FILE};
 use crate::certificate;
 use crate::cli::Settings;
 

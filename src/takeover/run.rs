@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use skiff_agent::layout::PASSWORD_FILE;
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 use skiff_files::try_blocking;
@@ -13,7 +14,7 @@ use super::config::ConfigFile;
 use super::k3s::{K3s, invalid};
 use super::target::Target;
 use super::{TakeoverArgs, notes, remove};
-use crate::agent::{self, PASSWORD_FILE, node};
+use crate::agent;
 use crate::process;
 use crate::server::takeover::NewServer;
 
@@ -138,8 +139,7 @@ fn host_files(
     config: &mut ConfigFile<'_>,
     scratch: &Path,
 ) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
-    let node_dir =
-        node::Options::from_settings(&config.settings(scratch)?, &args.data_dir, &mut Vec::new()).node_dir;
+    let node_dir = agent::node_options(&config.settings(scratch)?, &args.data_dir, &mut Vec::new()).node_dir;
     let id = if k3s.is_agent { node_dir.join("id") } else { Layout::new(&args.data_dir).node_id() };
     let mut copies = vec![("../node/password", node_dir.join(PASSWORD_FILE)), ("../node/id", id)];
     if config.get("private-registry").is_none() && k3s.config_dir.join("registries.yaml").exists() {

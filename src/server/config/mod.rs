@@ -36,7 +36,7 @@ pub(crate) use self::values::{addresses, certificate_lifetime, port, secret};
 use super::apiserver_args::ApiServerArgs;
 use super::reset::{self, Reset};
 use super::snapshots;
-use crate::agent::node;
+use crate::agent::node_options;
 use crate::cli::Settings;
 use crate::component_args::ControllerManagerArgs;
 use crate::config::Endpoint;
@@ -61,7 +61,7 @@ pub(super) struct Config {
     /// The node's external IPs.
     pub(super) external_ips: Vec<IpAddr>,
     /// The settings of its node; none with `--disable-agent`.
-    pub(super) agent: Option<Arc<node::Options>>,
+    pub(super) agent: Option<Arc<skiff_node::Options>>,
     /// The cluster settings for its node.
     pub(super) cluster: NodeSettings,
     /// The supervisor's port.
@@ -206,7 +206,7 @@ impl Config {
         let pod_networks = pod_networks(settings, &controller_manager)?;
         let network = Network::from_settings(settings, &layout, &mut warnings)?;
         let agent = (!settings.bool("disable-agent"))
-            .then(|| Arc::new(node::Options::from_settings(settings, &data_dir, &mut warnings)));
+            .then(|| Arc::new(node_options(settings, &data_dir, &mut warnings)));
         Ok(Config {
             agent,
             addons: Addons::from_settings(settings, &data_dir, &mut warnings)?,

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use skiff_agent::NodeSettings;
+use skiff_flags::value;
 
-use crate::agent::node::options::of_servers;
-use crate::cli::value;
+use crate::options::of_servers;
 
 /// The network settings of the whole cluster.
 pub(super) struct Cluster {

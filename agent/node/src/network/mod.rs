@@ -23,10 +23,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::context::Context;
-pub(crate) use self::dns::{ManagedDns, serve_saved_dns};
+pub use self::dns::{ManagedDns, serve_saved_dns};
 use self::policy::Policy;
-use super::options::Config;
-use super::{Fault, Joined};
+use crate::options::Config;
+use crate::{Fault, Joined};
 
 /// The running parts. Dropping it stops them and removes nothing, so pods keep their network.
 pub(super) struct Network {

@@ -41,11 +41,11 @@ pub(super) async fn run(context: &Context, cni_bin_dir: &Path) -> Infallible {
     pods.interface.clone_from(&network.interface);
     pods.ipv6_masquerade = network.ipv6_masquerade;
     pods.local_dns.clone_from(&context.local_dns);
-    pods.cni_conf = context.options.given("flannel-cni-conf").map(PathBuf::from);
+    pods.cni_conf.clone_from(&context.options.flannel_cni_conf);
 
     let (name, backend) = (context.node_name.clone(), context.cluster.flannel_backend.clone());
     let mut settings = flannel::Settings::new(name, backend, pods, context.options.dir.join(KEY_FILE));
-    settings.conf_file = context.options.given("flannel-conf").map(PathBuf::from);
+    settings.conf_file.clone_from(&context.options.flannel_conf);
     settings.subnet_file = Some(SUBNET_FILE.into());
     settings.proxy_failure = context.proxy_failure.subscribe();
     if context.cluster.service_proxy {

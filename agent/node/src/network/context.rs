@@ -15,8 +15,8 @@ use skiff_kube::{Api, Client, HttpsClient, ObjectKey, Selector};
 use tokio::sync::watch;
 
 use super::cluster::Cluster;
-use crate::agent::node::options::{self, Config};
-use crate::agent::node::{Fault, Joined, Options};
+use crate::options::{self, Config};
+use crate::{Fault, Joined, Options};
 
 const API_PORT: u16 = 6443;
 /// SSH, etcd, the API server, and the service proxy's metrics and health.
@@ -85,7 +85,7 @@ impl Context {
             Ok(joined.with_checkpoint(Arc::new(client)))
         };
         let proxy_client = client(Kind::ClientKubeProxy, "kube-proxy")?;
-        let api_port = joined.options.given("https-listen-port").and_then(|port| port.parse().ok());
+        let api_port = joined.options.api_port;
         Ok(Context {
             node_name: joined.node.name.clone(),
             node_ips: joined.node.addresses.clone(),

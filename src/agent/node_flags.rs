@@ -4,16 +4,13 @@
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
-use ipnet::IpNet;
 use skiff_agent::join::Node;
 use skiff_agent::{ClusterSettings, NodeSettings};
 use skiff_cgroups::Driver;
 use skiff_control_plane::layout::Layout;
-use skiff_kubelet_server::Transport;
+use skiff_node::{Config, ConfigSource, ManagedDns, Network, Options, STATIC_POD_DIR, of_servers};
 
-use super::network::ManagedDns;
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
 use crate::component_args::{KubeletArgs, KubeletArgsError, proxy_options};
@@ -28,110 +25,58 @@ const FORWARDING_SYSCTLS: [&str; 2] = ["net.ipv4.ip_forward", "net.ipv6.conf.all
 const CREDENTIAL_PROVIDER: [&str; 2] =
     ["image-credential-provider-config", "image-credential-provider-bin-dir"];
 
-/// The directories and flags of a node.
-pub(crate) struct Options {
+/// The node's options of a command line; kubelet flags that are not honoured are added to `warnings`.
+pub(crate) fn node_options(settings: &Settings, data_dir: &Path, warnings: &mut Vec<String>) -> Options {
+    let default = AGENT.find("data-dir").map_or("", |flag| flag.default);
+    let node_dir = if data_dir == Path::new(default) { NODE_DIR.into() } else { data_dir.join("node") };
+    let mut kubelet = skiff_kubelet::Config::new(String::new(), Vec::new());
+    kubelet.address = settings.text("bind-address").parse().unwrap_or(kubelet.address);
+    let kubelet_args = KubeletArgs::read(settings, &data_dir.join("agent"), warnings);
+    if let Ok(args) = &kubelet_args {
+        // A bad value is reported when the node starts.
+        let _ = args.apply(&mut kubelet);
+    }
+    if kubelet.has_graceful_shutdown() && settings.bool("node-autonomy") {
+        warnings
+            .push("--node-autonomy does not restart the pods that shutdownGracePeriod terminates".to_owned());
+    }
+    for flag in CREDENTIAL_PROVIDER {
+        if settings.given(flag) && !Path::new(settings.text(flag)).exists() {
+            warnings.push(format!("--{flag} has no effect: {} does not exist", settings.text(flag)));
+        }
+    }
+    let listen = SocketAddr::new(kubelet.address, kubelet.port);
+    let flags = NodeFlags { dir: data_dir.join("agent"), kubelet_args, settings: settings.clone() };
+    let is_healthz = |arg: &String| arg.trim_start_matches('-').starts_with("healthz-bind-address");
+    Options {
+        dir: flags.dir.clone(),
+        node_dir,
+        finished_takeover: takeover::finished_marker(&Layout::new(data_dir)),
+        listen,
+        is_autonomous: settings.bool("node-autonomy"),
+        bind_address: flags.given("bind-address").and_then(|text| text.parse().ok()),
+        api_port: flags.given("https-listen-port").and_then(|port| port.parse().ok()),
+        flannel_conf: flags.given("flannel-conf").map(PathBuf::from),
+        flannel_cni_conf: flags.given("flannel-cni-conf").map(PathBuf::from),
+        has_proxy_healthz_address: settings.strings("kube-proxy-arg").iter().any(is_healthz),
+        source: Box::new(flags),
+        dns: ManagedDns::default(),
+    }
+}
+
+struct NodeFlags {
     /// The agent's files.
-    pub(crate) dir: PathBuf,
-    /// The node's password and ID.
-    pub(crate) node_dir: PathBuf,
-    /// Exists where the node succeeds one of K3s.
-    pub(super) finished_takeover: PathBuf,
-    /// The kubelet's listen address.
-    pub(super) listen: SocketAddr,
+    dir: PathBuf,
     kubelet_args: Result<KubeletArgs, KubeletArgsError>,
-    pub(super) settings: Settings,
-    /// Held here since these last as long as the process.
-    pub(super) dns: ManagedDns,
+    settings: Settings,
 }
 
-/// A node's settings.
-pub(super) struct Config {
-    pub(super) kubelet: skiff_kubelet::Config,
-    /// TLS and timeouts of the kubelet's port.
-    pub(super) transport: Transport,
-    pub(super) containerd: skiff_containerd::Config,
-    /// `--container-runtime-endpoint`: the socket of a runtime in place of containerd.
-    pub(super) runtime_socket: Option<PathBuf>,
-    /// `--image-service-endpoint`.
-    pub(super) image_socket: Option<PathBuf>,
-    /// `None` with `--flannel-backend=none`.
-    pub(super) network: Option<Network>,
-    pub(super) protect_kernel_defaults: bool,
-}
-
-impl Config {
-    /// Gives containerd what it needs to know of the cluster and of the kubelet.
-    pub(super) fn complete_containerd(&mut self, NodeSettings { cluster, network }: &NodeSettings) {
-        let Config { containerd, kubelet, .. } = self;
-        containerd.no_proxy = skiff_tls::proxy::cluster_entries(
-            &cluster.cluster_domain,
-            &cluster.cluster_cidr,
-            &network.service_cidr,
-        );
-        containerd.embedded_registry = value::bool(&network.embedded_registry) == Ok(true);
-        containerd.node_name.clone_from(&kubelet.node_name);
-        containerd.static_pod_dir.clone_from(&kubelet.static_pod_path);
-        if containerd.embedded_registry && self.runtime_socket.is_some() {
-            tracing::warn!("--embedded-registry has no effect on a node with --container-runtime-endpoint");
-        }
-    }
-}
-
-/// Pod network settings, other than the Node's podCIDRs.
-pub(super) struct Network {
-    pub(super) cluster_cidrs: Vec<IpNet>,
-    pub(super) interface: Option<String>,
-    pub(super) ipv6_masquerade: bool,
-}
-
-impl Options {
-    /// Those of a command line; kubelet flags that are not honoured are added to `warnings`.
-    pub(crate) fn from_settings(settings: &Settings, data_dir: &Path, warnings: &mut Vec<String>) -> Options {
-        let default = AGENT.find("data-dir").map_or("", |flag| flag.default);
-        let node_dir = if data_dir == Path::new(default) { NODE_DIR.into() } else { data_dir.join("node") };
-        let mut kubelet = skiff_kubelet::Config::new(String::new(), Vec::new());
-        kubelet.address = settings.text("bind-address").parse().unwrap_or(kubelet.address);
-        let kubelet_args = KubeletArgs::read(settings, &data_dir.join("agent"), warnings);
-        if let Ok(args) = &kubelet_args {
-            // A bad value is reported when the node starts.
-            let _ = args.apply(&mut kubelet);
-        }
-        if kubelet.has_graceful_shutdown() && settings.bool("node-autonomy") {
-            warnings.push(
-                "--node-autonomy does not restart the pods that shutdownGracePeriod terminates".to_owned(),
-            );
-        }
-        for flag in CREDENTIAL_PROVIDER {
-            if settings.given(flag) && !Path::new(settings.text(flag)).exists() {
-                warnings.push(format!("--{flag} has no effect: {} does not exist", settings.text(flag)));
-            }
-        }
-        let listen = SocketAddr::new(kubelet.address, kubelet.port);
-        Options {
-            dir: data_dir.join("agent"),
-            node_dir,
-            finished_takeover: takeover::finished_marker(&Layout::new(data_dir)),
-            listen,
-            kubelet_args,
-            settings: settings.clone(),
-            dns: ManagedDns::default(),
-        }
-    }
-
-    /// `--node-autonomy`.
-    pub(crate) fn is_autonomous(&self) -> bool {
-        self.settings.bool("node-autonomy")
-    }
-
-    /// Parses and validates them for a cluster node.
-    ///
-    /// # Errors
-    /// A flag is invalid; the message names it.
-    pub(super) fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
+impl ConfigSource for NodeFlags {
+    fn config(&self, node: &Node, cluster: &ClusterSettings) -> Result<Config, String> {
         let args = self.kubelet_args.as_ref().map_err(ToString::to_string)?;
         let mut kubelet = self.kubelet(node, cluster)?;
         args.apply(&mut kubelet).map_err(|error| error.to_string())?;
-        proxy_options(&self.settings, &mut Vec::new()).map_err(|error| error.to_string())?;
+        self.proxy_options(&mut Vec::new())?;
         let socket = |flag: &str| {
             let socket = self.given(flag).map(|endpoint| skiff_cri::socket_path(&endpoint));
             socket.transpose().map_err(|error| format!("--{flag}: {error}"))
@@ -160,6 +105,24 @@ impl Options {
         })
     }
 
+    fn apply_components(&self, kubelet: &mut skiff_kubelet::Config, cluster: &NodeSettings) {
+        let (disabled, cloud_disabled) =
+            (&cluster.network.disable, &cluster.network.disable_cloud_controller);
+        // Not while it is unknown: a providerID cannot be changed.
+        kubelet.embedded_cloud_provider =
+            !cloud_disabled.is_empty() && value::bool(cloud_disabled) == Ok(false);
+        let is_given = self.kubelet_args.as_ref().is_ok_and(|args| args.sets("allowed-unsafe-sysctls"));
+        if !is_given && !value::list(disabled).iter().any(|name| name == "servicelb") {
+            kubelet.allowed_unsafe_sysctls = FORWARDING_SYSCTLS.map(str::to_owned).into();
+        }
+    }
+
+    fn proxy_options(&self, warnings: &mut Vec<String>) -> Result<skiff_proxy::Options, String> {
+        proxy_options(&self.settings, warnings).map_err(|error| error.to_string())
+    }
+}
+
+impl NodeFlags {
     fn kubelet(&self, node: &Node, cluster: &ClusterSettings) -> Result<skiff_kubelet::Config, String> {
         let settings = &self.settings;
         let mut config = skiff_kubelet::Config::new(node.name.clone(), node.addresses.clone());
@@ -174,7 +137,7 @@ impl Options {
         config.cluster_dns = of_servers("cluster-dns", &cluster.cluster_dns, "IP address")?;
         config.cluster_domain.clone_from(&cluster.cluster_domain);
         config.resolv_conf = self.given("resolv-conf").map(PathBuf::from);
-        config.static_pod_path = Some(self.static_pod_dir());
+        config.static_pod_path = Some(self.dir.join(STATIC_POD_DIR));
         for label in self.items("node-label") {
             config.add_label(&label).map_err(|error| format!("--node-label: {error}"))?;
         }
@@ -188,19 +151,6 @@ impl Options {
         }
         config.node_args = super::redacted::command_line(settings);
         Ok(config)
-    }
-
-    /// Sets the kubelet's defaults that depend on which components the servers run.
-    pub(super) fn apply_components(&self, kubelet: &mut skiff_kubelet::Config, cluster: &NodeSettings) {
-        let (disabled, cloud_disabled) =
-            (&cluster.network.disable, &cluster.network.disable_cloud_controller);
-        // Not while it is unknown: a providerID cannot be changed.
-        kubelet.embedded_cloud_provider =
-            !cloud_disabled.is_empty() && value::bool(cloud_disabled) == Ok(false);
-        let is_given = self.kubelet_args.as_ref().is_ok_and(|args| args.sets("allowed-unsafe-sysctls"));
-        if !is_given && !value::list(disabled).iter().any(|name| name == "servicelb") {
-            kubelet.allowed_unsafe_sysctls = FORWARDING_SYSCTLS.map(str::to_owned).into();
-        }
     }
 
     fn containerd(&self, cluster: &ClusterSettings) -> skiff_containerd::Config {
@@ -223,28 +173,15 @@ impl Options {
         config
     }
 
-    /// The static pod directory, unless a kubelet flag overrides it.
-    pub(super) fn static_pod_dir(&self) -> PathBuf {
-        self.dir.join("pod-manifests")
-    }
-
     /// The value of a flag that was given, and is not empty.
-    pub(super) fn given(&self, flag: &str) -> Option<String> {
+    fn given(&self, flag: &str) -> Option<String> {
         self.settings.given(flag).then(|| self.settings.text(flag).to_owned()).filter(|text| !text.is_empty())
     }
 
     /// The values of a repeated flag; each may be a list with commas, as in K3s.
-    pub(super) fn items(&self, flag: &str) -> Vec<String> {
+    fn items(&self, flag: &str) -> Vec<String> {
         self.settings.strings(flag).iter().flat_map(|text| value::list(text)).collect()
     }
-}
-
-/// A list among the cluster's settings.
-pub(super) fn of_servers<T: FromStr>(flag: &str, list: &str, kind: &str) -> Result<Vec<T>, String> {
-    let parse = |text: &String| {
-        text.parse().map_err(|_| format!("the servers' --{flag}: {text:?} is not a valid {kind}"))
-    };
-    value::list(list).iter().map(parse).collect()
 }
 
 #[cfg(test)]
@@ -271,12 +208,14 @@ mod tests {
             panic!("{line}")
         };
         let mut warnings = settings.warnings.clone();
-        (Options::from_settings(&settings, Path::new("/d"), &mut warnings), warnings)
+        (node_options(&settings, Path::new("/d"), &mut warnings), warnings)
     }
 
     fn config(options: &Options, cluster: &ClusterSettings) -> Result<Config, String> {
         let addresses = vec!["10.0.0.5".parse().unwrap()];
-        options.config(&Node { name: "n".to_owned(), addresses, password_file: PathBuf::new() }, cluster)
+        options
+            .source
+            .config(&Node { name: "n".to_owned(), addresses, password_file: PathBuf::new() }, cluster)
     }
 
     #[test]
@@ -399,7 +338,7 @@ mod tests {
             settings.network.disable = disable.to_owned();
             settings.network.disable_cloud_controller = cloud_disabled.to_owned();
             let mut kubelet = config(&options, &cluster()).unwrap().kubelet;
-            options.apply_components(&mut kubelet, &settings);
+            options.source.apply_components(&mut kubelet, &settings);
             assert_eq!((kubelet.allowed_unsafe_sysctls.len(), kubelet.embedded_cloud_provider), expected);
         }
     }

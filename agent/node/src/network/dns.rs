@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skiff_agent::NodeSettings;
 use skiff_agent::join::Node;
+use skiff_agent::layout::{EMBEDDED_MARK, PASSWORD_FILE};
 use skiff_dns::{CONFIG_MAP, CONFIG_MAP_NAMESPACE, Config, CoreDnsSources, InvalidDomain, NodeDns, Sources};
 use skiff_health::{Area, Check};
 use skiff_kube::core::ConfigMap;
@@ -17,8 +18,7 @@ use tokio::sync::Mutex;
 
 use super::Context;
 use super::cluster::Cluster;
-use crate::agent::node::Options;
-use crate::agent::{EMBEDDED_MARK, PASSWORD_FILE};
+use crate::Options;
 
 /// The saved copy of the records, under the agent's directory.
 const SNAPSHOT_FILE: &str = "etc/skiff-dns.json";
@@ -27,7 +27,7 @@ const RESOLVED_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 /// The DNS server of this process. Running pods need it before the node has started, and between its attempts.
 #[derive(Default)]
-pub(crate) struct ManagedDns(Mutex<Option<Running>>);
+pub struct ManagedDns(Mutex<Option<Running>>);
 
 struct Running {
     config: Config,
@@ -75,19 +75,15 @@ fn config(
 
 /// Answers from the saved copy of a server's own node, which cannot join before the datastore is available. Invalid
 /// settings are left for the node to report.
-pub(crate) async fn serve_saved_dns(
-    options: &Options,
-    name: &str,
-    node_ips: &[IpAddr],
-    settings: &NodeSettings,
-) {
+pub async fn serve_saved_dns(options: &Options, name: &str, node_ips: &[IpAddr], settings: &NodeSettings) {
     // Without the mark, the directory is that of a separate agent.
     if ![EMBEDDED_MARK, SNAPSHOT_FILE].iter().all(|file| options.dir.join(file).exists()) {
         return;
     }
     let password_file = options.node_dir.join(PASSWORD_FILE);
     let node = Node { name: name.to_owned(), addresses: node_ips.to_vec(), password_file };
-    let resolv_conf = options.config(&node, &settings.cluster).map(|config| config.kubelet.resolv_conf);
+    let resolv_conf =
+        options.source.config(&node, &settings.cluster).map(|config| config.kubelet.resolv_conf);
     let (Ok(cluster), Ok(resolv_conf)) = (Cluster::parse(settings), resolv_conf) else { return };
     let addresses = cluster.local_dns();
     if !addresses.is_empty() {

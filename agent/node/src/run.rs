@@ -14,24 +14,23 @@ use skiff_agent::balancer::Balancer;
 use skiff_agent::join::{self, Identity, Kind};
 use skiff_cgroups::Driver;
 use skiff_containerd::{Containerd, ImageFailures};
-use skiff_control_plane::files;
 use skiff_cri::Cri;
-use skiff_files::try_blocking;
+use skiff_files::{private, try_blocking};
 use skiff_health::{Area, Check, Probe};
 use skiff_kube::core::Node;
 use skiff_kube::{Client, HttpsClient, Object, Task};
 use skiff_kubelet::{Kubelet, PodShutdown};
 use skiff_kubelet_server::{Host, Transport};
 use skiff_local_path::{Sweeper, Volumes};
+use skiff_net::process;
 use skiff_network::configured_pod_cidrs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::network::{Network, changed, pod_cidrs};
-use super::options::Config;
-use super::{Fault, Options, TunnelPolicy, keep_running, preflight};
-use crate::process;
+use crate::network::{Network, changed, pod_cidrs};
+use crate::options::{Config, STATIC_POD_DIR};
+use crate::{Fault, Options, TunnelPolicy, keep_running, preflight};
 
 /// How long the kubelet waits for the archives of `agent/images`; their import continues after that.
 const IMPORT_WAIT: Duration = Duration::from_secs(15);
@@ -41,7 +40,7 @@ const NODE_LOGS: &str = "/var/log";
 /// The containerd that a node has started. It is held outside of the node's tasks, which are simply
 /// dropped, so that it can be stopped in order.
 #[derive(Clone, Default)]
-pub(crate) struct ManagedRuntime {
+pub struct ManagedRuntime {
     containerd: Arc<Mutex<Option<Containerd>>>,
     pods: Arc<Mutex<Option<PodShutdown>>>,
     autonomy: Arc<Mutex<Option<Arc<Autonomy>>>>,
@@ -49,7 +48,7 @@ pub(crate) struct ManagedRuntime {
 
 impl ManagedRuntime {
     /// Stops the pods that the kubelet has left running, on any runtime.
-    pub(crate) async fn stop_pods(&self) {
+    pub async fn stop_pods(&self) {
         let pods = self.pods.lock().take();
         if let Some(pods) = pods {
             pods.run().await;
@@ -58,7 +57,7 @@ impl ManagedRuntime {
 
     /// Saves the checkpoint of `--node-autonomy`, and stops containerd, if it runs. Pods are stopped only if the
     /// host is going down.
-    pub(crate) async fn stop(&self) {
+    pub async fn stop(&self) {
         let autonomy = self.autonomy.lock().take();
         if let Some(autonomy) = autonomy {
             autonomy.flush().await;
@@ -77,10 +76,10 @@ impl ManagedRuntime {
 }
 
 /// A node that has joined its cluster.
-pub(crate) struct Joined {
-    pub(super) options: Arc<Options>,
-    pub(super) node: join::Node,
-    pub(super) identity: Arc<Identity>,
+pub struct Joined {
+    pub(crate) options: Arc<Options>,
+    pub(crate) node: join::Node,
+    pub(crate) identity: Arc<Identity>,
     url: String,
     runtime: ManagedRuntime,
     policy: TunnelPolicy,
@@ -89,7 +88,7 @@ pub(crate) struct Joined {
     /// Those of the last Node that a restore has lost.
     lost_pod_cidrs: Mutex<Vec<IpNet>>,
     /// See [`Kubelet::set_local_heartbeat`].
-    pub(crate) local_heartbeat: OnceLock<Arc<dyn Fn() -> bool + Send + Sync>>,
+    pub local_heartbeat: OnceLock<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// A responsive container runtime.
@@ -101,7 +100,7 @@ struct Runtime {
 
 impl Joined {
     /// One that reaches the API through a balancer.
-    pub(crate) fn new(
+    pub fn new(
         options: Arc<Options>,
         node: join::Node,
         identity: Arc<Identity>,
@@ -123,22 +122,22 @@ impl Joined {
     }
 
     /// The policy for its tunnels.
-    pub(crate) fn policy(&self) -> TunnelPolicy {
+    pub fn policy(&self) -> TunnelPolicy {
         self.policy.clone()
     }
 
     /// Where it reaches the API.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         self.url.clone()
     }
 
     /// Its Node, as the kubelet sees it.
-    pub(crate) fn node_object(&self) -> watch::Receiver<Option<Arc<Node>>> {
+    pub fn node_object(&self) -> watch::Receiver<Option<Arc<Node>>> {
         self.object.subscribe()
     }
 
     /// Runs its pods, once the cluster's settings are known, until it is dropped.
-    pub(crate) async fn run(self: Arc<Self>, settings: watch::Receiver<Option<NodeSettings>>) -> Infallible {
+    pub async fn run(self: Arc<Self>, settings: watch::Receiver<Option<NodeSettings>>) -> Infallible {
         keep_running(|| Box::pin(self.clone().attempt(settings.clone()))).await
     }
 
@@ -165,11 +164,11 @@ impl Joined {
         starting.fail("the kubelet has not started yet");
         self.runtime.stop().await;
         let (mut config, listener) = preflight::prepare(&self.options, &self.node, &cluster.cluster).await?;
-        self.options.apply_components(&mut config.kubelet, cluster);
+        self.options.source.apply_components(&mut config.kubelet, cluster);
         config.complete_containerd(cluster);
         process::raise_open_files();
-        let static_pods = self.options.static_pod_dir();
-        try_blocking(move || files::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
+        let static_pods = self.options.dir.join(STATIC_POD_DIR);
+        try_blocking(move || private::make_dir(&static_pods)).await.map_err(Fault::Temporary)?;
         let user_agent = format!("kubelet/{}", skiff_kubelet::VERSION);
         let client: Arc<dyn Client> =
             Arc::new(HttpsClient::new(&self.url, self.identity.tls()).with_user_agent(user_agent));
@@ -225,7 +224,7 @@ impl Joined {
 
     /// `None` without `--node-autonomy`.
     async fn open_checkpoint(&self) -> Result<Option<Arc<Autonomy>>, Fault> {
-        if !self.options.is_autonomous() {
+        if !self.options.is_autonomous {
             self.remove_checkpoint().await;
             return Ok(None);
         }
@@ -243,7 +242,7 @@ impl Joined {
     }
 
     /// Puts the checkpoint, if there is one, below a client.
-    pub(super) fn with_checkpoint(&self, client: Arc<dyn Client>) -> Arc<dyn Client> {
+    pub(crate) fn with_checkpoint(&self, client: Arc<dyn Client>) -> Arc<dyn Client> {
         match &*self.runtime.autonomy.lock() {
             Some(autonomy) => autonomy.wrap(client),
             None => client,
@@ -335,9 +334,10 @@ async fn external_runtime(config: &Config, socket: &Path) -> Result<Runtime, Fau
         endpoint(images.unwrap_or(socket))
     );
     let file = config.containerd.crictl_config();
-    let cni_dir =
-        try_blocking(move || files::write(&file, text.as_bytes()).map(|()| skiff_containerd::cni_bin_dir()))
-            .await;
+    let cni_dir = try_blocking(move || {
+        private::write(&file, text.as_bytes()).map(|()| skiff_containerd::cni_bin_dir())
+    })
+    .await;
     let cni_bin_dir = cni_dir.map_err(Fault::Temporary)?;
     Ok(Runtime { cri: Cri::new(socket, images), cni_bin_dir, image_failures: None })
 }

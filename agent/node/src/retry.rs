@@ -16,7 +16,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
 /// Why the node is not running. The messages give the cause and remedy.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// It persists until the process is restarted differently.
     #[error("{0}")]
     Permanent(String),
@@ -33,13 +33,13 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// A temporary fault.
-    pub(crate) fn temporary(cause: impl ToString) -> Fault {
+    pub fn temporary(cause: impl ToString) -> Fault {
         Fault::Temporary(cause.to_string())
     }
 }
 
 /// Runs attempts until dropped, each in its own task so that a panic affects nothing else.
-pub(crate) async fn keep_running<F>(mut attempt: impl FnMut() -> F) -> Infallible
+pub async fn keep_running<F>(mut attempt: impl FnMut() -> F) -> Infallible
 where
     F: Future<Output = Result<Infallible, Fault>> + Send + 'static,
 {

@@ -8,21 +8,21 @@ use skiff_files::try_blocking;
 use skiff_preflight::node::{Error, Requirements};
 use tokio::net::TcpListener;
 
-use super::options::Config;
-use super::{Fault, Options};
+use crate::options::Config;
+use crate::{Fault, Options};
 
 /// Checks that the node could start. Its only side effect is that, after a takeover, K3s's kubelet folder is adopted.
-pub(crate) async fn check(options: &Options, node: &Node, cluster: &ClusterSettings) -> Result<(), Fault> {
+pub async fn check(options: &Options, node: &Node, cluster: &ClusterSettings) -> Result<(), Fault> {
     prepare(options, node, cluster).await.map(drop)
 }
 
 /// Returns the node's validated configuration and the kubelet's listener.
-pub(super) async fn prepare(
+pub(crate) async fn prepare(
     options: &Options,
     node: &Node,
     cluster: &ClusterSettings,
 ) -> Result<(Config, TcpListener), Fault> {
-    let config = options.config(node, cluster).map_err(Fault::Permanent)?;
+    let config = options.source.config(node, cluster).map_err(Fault::Permanent)?;
     let (takeover, root) = (options.finished_takeover.clone(), config.kubelet.root_dir.clone());
     // Not by `skiff takeover` itself, during which K3s's pods may still run.
     let adopted = try_blocking(move || match takeover.exists() {

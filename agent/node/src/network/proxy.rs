@@ -8,14 +8,13 @@ use skiff_proxy::{Config, Options, Sources};
 use tracing::{error, warn};
 
 use super::Context;
-use crate::component_args::proxy_options;
 
 pub(super) async fn run(context: &Context) -> Infallible {
     let recorder = context.recorder.for_component("kube-proxy");
     let check = Check::new(Area::Node);
     super::overlay::prepare_host(context).await;
     let mut warnings = Vec::new();
-    match proxy_options(&context.options.settings, &mut warnings) {
+    match context.options.source.proxy_options(&mut warnings) {
         options if !context.cluster.service_proxy => {
             skiff_proxy::cleanup().await;
             skiff_proxy::configure_conntrack(options.unwrap_or_default().conntrack).await;
@@ -53,13 +52,10 @@ fn config(context: &Context, options: Options) -> Config {
     let listeners = [options.healthz_address, options.metrics_address];
     config.reserved_ports.extend(listeners.iter().flatten().map(|address| address.port()));
     config.options = options;
-    let is_given = |arg: &String| arg.trim_start_matches('-').starts_with("healthz-bind-address");
-    if context.node_ips.first().is_some_and(IpAddr::is_ipv6)
-        && !context.options.settings.strings("kube-proxy-arg").iter().any(is_given)
-    {
+    if context.node_ips.first().is_some_and(IpAddr::is_ipv6) && !context.options.has_proxy_healthz_address {
         config.options.healthz_address = Some((Ipv6Addr::LOCALHOST, Options::HEALTHZ_PORT).into());
     }
-    let bound = context.options.given("bind-address").and_then(|text| text.parse::<IpAddr>().ok());
+    let bound = context.options.bind_address;
     config.apiserver_port = bound.is_none_or(|ip| ip.is_unspecified()).then_some(context.api_port);
     config.checkpoint_dir = Some(context.options.dir.clone());
     config.failure = context.proxy_failure.clone();

@@ -13,10 +13,10 @@ use skiff_agent::tunnels::{Tunnels, TunnelsOptions};
 use skiff_tunnel::Forwarder;
 use tokio::net::TcpListener;
 
-use super::node::TunnelPolicy;
+use crate::TunnelPolicy;
 
 /// Interval between polls of the server list.
-pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
+pub const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for dialing a node port on behalf of a server.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,7 +24,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// The port cannot be bound.
-pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Balancer, String> {
+pub async fn balancer(port: u16, options: BalancerOptions) -> Result<Balancer, String> {
     let failed = |e: std::io::Error| format!("failed to listen on 127.0.0.1:{port}: {e}");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(failed)?;
     Balancer::start(listener, options).map_err(failed)
@@ -34,12 +34,12 @@ pub(crate) async fn balancer(port: u16, options: BalancerOptions) -> Result<Bala
 ///
 /// # Errors
 /// The address does not parse.
-pub(crate) fn join_address(balancer: &Balancer) -> Result<ServerAddress, String> {
+pub fn join_address(balancer: &Balancer) -> Result<ServerAddress, String> {
     balancer.local_addr().to_string().parse().map_err(|e| format!("invalid load balancer address: {e}"))
 }
 
 /// Keeps a tunnel to each server of the balancer's list.
-pub(crate) fn tunnels(
+pub fn tunnels(
     identity: &Arc<Identity>,
     balancer: &Balancer,
     addresses: Vec<IpAddr>,

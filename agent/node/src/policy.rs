@@ -18,11 +18,11 @@ use skiff_kube::pod;
 use skiff_kubelet_server::Host;
 use skiff_tunnel::{Policy, Refusal, RefusalCode, Target};
 
-use crate::agent::config::cluster_cidrs;
+use crate::options::cluster_cidrs;
 
 /// The policy of a node's tunnels. Clones share state.
 #[derive(Clone)]
-pub(crate) struct TunnelPolicy(Arc<Shared>);
+pub struct TunnelPolicy(Arc<Shared>);
 
 struct Shared {
     addresses: Vec<IpAddr>,
@@ -43,7 +43,7 @@ enum Mode {
 
 impl TunnelPolicy {
     /// The policy of a node with these addresses and a kubelet at `kubelet`, with no pods yet.
-    pub(crate) fn new(addresses: Vec<IpAddr>, mut kubelet: SocketAddr) -> TunnelPolicy {
+    pub fn new(addresses: Vec<IpAddr>, mut kubelet: SocketAddr) -> TunnelPolicy {
         if kubelet.ip().is_unspecified() {
             kubelet.set_ip(Ipv4Addr::LOCALHOST.into());
         }
@@ -53,7 +53,7 @@ impl TunnelPolicy {
     }
 
     /// Applies the cluster's egress selector mode.
-    pub(crate) fn configure(&self, settings: &NodeSettings) {
+    pub fn configure(&self, settings: &NodeSettings) {
         *self.0.mode.write() = match settings.network.egress_selector_mode.as_str() {
             "disabled" => Mode::Kubelet,
             "cluster" => Mode::Cluster(cluster_cidrs(settings)),
@@ -62,13 +62,13 @@ impl TunnelPolicy {
     }
 
     /// Allows every port of these networks, replacing the previous ones.
-    pub(super) fn set_pod_networks(&self, networks: &[IpNet]) {
+    pub(crate) fn set_pod_networks(&self, networks: &[IpNet]) {
         let rule = |network: &IpNet| Rule::network(network.network(), network.prefix_len(), Ports::All);
         self.0.pod_networks.set(networks.iter().filter_map(rule).collect());
     }
 
     /// Sets the source of the node's pods, held weakly.
-    pub(super) fn set_host(&self, host: &Arc<dyn Host>) {
+    pub(crate) fn set_host(&self, host: &Arc<dyn Host>) {
         *self.0.host.write() = Some(Arc::downgrade(host));
     }
 

@@ -2,10 +2,10 @@
 
 use std::convert::Infallible;
 
+use skiff_agent::layout::EMBEDDED_MARK;
 use skiff_servicelb::ServiceLb;
 
 use super::Context;
-use crate::agent::EMBEDDED_MARK;
 
 /// sshd keeps it as any process does, by listening on it.
 const SSH_PORT: u16 = 22;
