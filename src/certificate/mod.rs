@@ -7,11 +7,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
-use skiff_agent::join::Kind;
+use skiff_cluster_health::certificate::{of_node, rfc3339};
 use skiff_console::table::{Column, row};
-use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{CertificateInfo, Checked, DAY, LEAVES, Names, Pki};
 
@@ -66,19 +64,6 @@ fn pki(settings: &Settings) -> Result<Pki, String> {
         ));
     }
     Ok(pki)
-}
-
-/// The certificates of the node with this data directory, with their paths below it.
-pub(crate) fn of_node(data_dir: &Path) -> Result<Vec<Checked>, String> {
-    let mut found = Vec::new();
-    for file in Kind::ALL.map(|kind| format!("agent/{}.crt", kind.name())) {
-        let path = data_dir.join(&file);
-        if let Some(pem) = files::read(&path)? {
-            let facts = CertificateInfo::all(&pem).map_err(|e| format!("{}: {e}", path.display()))?;
-            found.push(Checked { file, facts });
-        }
-    }
-    Ok(found)
 }
 
 /// The services in `--service`, under Skiff's names; an unknown name is an error.
@@ -167,10 +152,6 @@ fn status(facts: &CertificateInfo, now: SystemTime) -> &'static str {
     }
 }
 
-pub(crate) fn shown(at: SystemTime) -> String {
-    DateTime::<Utc>::from(at).to_rfc3339_opts(SecondsFormat::Secs, true)
-}
-
 fn days_left(facts: &CertificateInfo, now: SystemTime) -> u64 {
     facts.not_after.duration_since(now).unwrap_or(Duration::ZERO).as_secs() / DAY.as_secs()
 }
@@ -187,7 +168,7 @@ fn text(checked: &[Checked], now: SystemTime) -> String {
                 facts.subject,
                 facts.usage_text(),
                 status(facts, now),
-                shown(facts.not_after),
+                rfc3339(facts.not_after),
                 days_left(facts, now)
             )
         })
@@ -200,7 +181,7 @@ fn table(checked: &[Checked], now: SystemTime) -> String {
     for (file, facts) in each(checked) {
         page.push_str(&row(
             &columns,
-            &[&file, &facts.subject, &facts.usage_text(), &shown(facts.not_after), &status(facts, now)],
+            &[&file, &facts.subject, &facts.usage_text(), &rfc3339(facts.not_after), &status(facts, now)],
         ));
     }
     page
@@ -212,7 +193,7 @@ fn as_json(checked: &[Checked], now: SystemTime) -> Value {
             "filename": file,
             "subject": facts.subject,
             "usages": facts.usage_text(),
-            "expiryTime": shown(facts.not_after),
+            "expiryTime": rfc3339(facts.not_after),
             "residualDays": days_left(facts, now),
             "status": status(facts, now),
         })
@@ -229,7 +210,7 @@ fn yaml(checked: &[Checked], now: SystemTime) -> String {
             json!(file),
             json!(facts.subject),
             json!(facts.usage_text()),
-            json!(shown(facts.not_after)),
+            json!(rfc3339(facts.not_after)),
             days_left(facts, now),
             json!(status(facts, now)),
         ));

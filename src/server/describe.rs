@@ -1,15 +1,10 @@
 //! What a server says of itself and its datastore, in its log and to `skiff status`.
 
 use skiff_control_plane::startup::QUORUM_ADVICE;
-use skiff_control_plane::supervisor::status::Description;
+use skiff_control_plane::supervisor::status::{Description, EMBEDDED, EXTERNAL_ETCD};
 use skiff_sql::endpoint::Endpoint as Datastore;
 
 use super::config::Config;
-
-/// The kind of the embedded datastore.
-pub(crate) const EMBEDDED: &str = "embedded-etcd";
-/// The kind of an external etcd.
-pub(crate) const EXTERNAL_ETCD: &str = "etcd";
 
 pub(super) fn server(config: &Config, node: &str) -> Description {
     let kind = match &config.datastore {

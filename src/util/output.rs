@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Write};
 
 use serde::Serialize;
 use serde_json::{Map, Value};
+pub(crate) use skiff_console::human_bytes;
 use skiff_console::table;
 
 use super::Exit;
@@ -79,18 +80,6 @@ impl WriteOut {
 /// Every field of a result, one per line.
 pub(super) fn key_values(result: &impl Serialize) -> Result<String, Exit> {
     Ok(table::key_values(&rows(&fields(result)?)))
-}
-
-/// Formats a size in decimal units, as etcdutl does.
-pub(crate) fn human_bytes(bytes: u64) -> String {
-    let mut size = bytes as f64;
-    for unit in ["B", "kB", "MB", "GB"] {
-        if size < 1000.0 {
-            return if unit == "B" { format!("{bytes} B") } else { format!("{size:.1} {unit}") };
-        }
-        size /= 1000.0;
-    }
-    format!("{size:.1} TB")
 }
 
 fn fields(result: &impl Serialize) -> Result<Map<String, Value>, Exit> {

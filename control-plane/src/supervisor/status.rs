@@ -24,6 +24,11 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// With less, a disk counts as full, as it does for a member of the embedded etcd.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
+/// The kind of the embedded datastore.
+pub const EMBEDDED: &str = "embedded-etcd";
+/// The kind of an external etcd.
+pub const EXTERNAL_ETCD: &str = "etcd";
+
 /// What does not change while a server runs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,26 +1,13 @@
 //! `skiff status`: the health of a cluster, with an exit code for scripts. K3s has no counterpart; it covers
 //! `etcdctl endpoint status`, `certificate check`, `etcd-snapshot ls` and `kubectl get nodes`.
-//!
-//! The command asks every server itself, with this host's client certificate, so it needs neither a quorum nor
-//! the local server. [`host`] reads the data directory, [`probe`] asks the servers, [`objects`] reads nodes and
-//! add-ons, and [`assess`] makes the [`report`] of it all. Faults that only a running process knows come from
-//! [`skiff_health`]: a server's with its status, and a node's through its tunnels.
 
-mod assess;
-mod host;
-mod objects;
-mod probe;
-mod report;
-mod text;
-
+use std::path::Path;
 use std::process::ExitCode;
-use std::time::SystemTime;
 
 use serde_json::json;
+use skiff_cluster_health::{Area, Health, Host, Policy, Report};
+use skiff_control_plane::join::ServerUrl;
 
-use self::assess::{Observed, Policy};
-use self::host::Host;
-use self::report::{Area, Health, Report};
 use crate::cli::status::STATUS;
 use crate::cli::{Settings, client, help};
 use crate::remote;
@@ -42,11 +29,9 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
         Err(problem) => return client::usage_error(&STATUS, &problem),
     };
     let is_json = settings.text("output") == "json";
-    let observed = Host::read(&settings).and_then(|host| remote::wait_for(observe(host, &settings)));
-    let now = SystemTime::now();
-    let (page, code) = match observed.map(|observed| assess::report(&observed, &policy, now)) {
+    let (page, code) = match check(&settings, &policy) {
         Ok(report) if is_json => (format!("{:#}\n", json!(report)), exit_code(&report)),
-        Ok(report) => (text::page(&report), exit_code(&report)),
+        Ok(report) => (skiff_cluster_health::page(&report), exit_code(&report)),
         Err(error) => {
             eprintln!("{}: {error}", STATUS.command);
             let page = is_json.then(|| format!("{:#}\n", json!({ "health": "unknown", "error": error })));
@@ -78,7 +63,7 @@ fn policy(settings: &Settings) -> Result<Policy, String> {
     if settings.duration("timeout").is_zero() {
         return Err("--timeout must be greater than zero".to_owned());
     }
-    host::given_server(settings)?;
+    given_server(settings)?;
     Ok(Policy {
         areas: settings.list("check").iter().map(area).collect::<Result<_, _>>()?,
         ignored: settings.list("ignore"),
@@ -86,18 +71,17 @@ fn policy(settings: &Settings) -> Result<Policy, String> {
     })
 }
 
-async fn observe(host: Host, settings: &Settings) -> Result<Observed, String> {
-    let connector = probe::Connector { tls: host.tls.clone(), timeout: settings.duration("timeout") };
-    let servers = probe::servers(&host.local, &connector).await;
-    let api = servers.iter().find(|server| server.serves_api()).map(|server| connector.to(&server.url));
-    let tunnels = probe::tunnels(&servers, &connector).await;
-    let (nodes, addons) = match (&api, host.local.is_agent) {
-        (None, _) => (None, None),
-        (Some(api), true) => (Some(objects::own_node(api, &host.local.name).await), None),
-        (Some(api), false) => {
-            let (nodes, addons) = tokio::join!(objects::nodes(api), objects::addons(api));
-            (Some(nodes), Some(addons))
-        }
-    };
-    Ok(Observed { local: host.local, servers, tunnels, nodes, addons })
+/// The validated `--server`.
+fn given_server(settings: &Settings) -> Result<Option<String>, String> {
+    let text = Some(settings.text("server")).filter(|text| !text.is_empty());
+    let url = text.map(ServerUrl::parse).transpose().map_err(|problem| format!("--server: {problem}"))?;
+    Ok(url.map(|url| url.to_string()))
+}
+
+fn check(settings: &Settings, policy: &Policy) -> Result<Report, String> {
+    let warn = |warning: &str| eprintln!("{}: {warning}", STATUS.command);
+    let host = Host::read(Path::new(settings.text("data-dir")), given_server(settings)?, warn)?;
+    remote::wait_for(async {
+        Ok(skiff_cluster_health::check(host, policy, settings.duration("timeout")).await)
+    })
 }

@@ -13,49 +13,49 @@ use skiff_kube::{Client, Error, HttpsClient, Request};
 use skiff_net::tls::PeerClientTls;
 use skiff_token::wire::PREFIX;
 
-use super::host::Local;
+use crate::host::Local;
 
 /// Makes the clients of servers.
-pub(super) struct Connector {
-    pub(super) tls: Arc<PeerClientTls>,
+pub(crate) struct Connector {
+    pub(crate) tls: Arc<PeerClientTls>,
     /// Of each request.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The client of one server.
-pub(super) struct Api {
+pub(crate) struct Api {
     client: HttpsClient,
     timeout: Duration,
 }
 
 /// What a URL has answered.
 #[derive(Clone)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     /// `None` from an earlier release, and to an agent.
-    pub(super) status: Option<ServerStatus>,
+    pub(crate) status: Option<ServerStatus>,
     /// Why there is none otherwise.
-    pub(super) status_error: Option<String>,
-    pub(super) version: Option<String>,
+    pub(crate) status_error: Option<String>,
+    pub(crate) version: Option<String>,
     /// Whether it can read from the datastore, linearizably.
-    pub(super) has_datastore: bool,
+    pub(crate) has_datastore: bool,
     /// Why it is not ready.
-    pub(super) unready: Option<String>,
+    pub(crate) unready: Option<String>,
 }
 
 /// A server, and its answer or why there is none.
-pub(super) struct Server {
-    pub(super) peer: Peer,
-    pub(super) url: String,
-    pub(super) answer: Result<Answer, String>,
+pub(crate) struct Server {
+    pub(crate) peer: Peer,
+    pub(crate) url: String,
+    pub(crate) answer: Result<Answer, String>,
 }
 
 /// What each server, by its name, knows of the nodes.
-pub(super) type Tunnels = Vec<(String, Result<NodeHealth, String>)>;
+pub(crate) type Tunnels = Vec<(String, Result<NodeHealth, String>)>;
 
 type Answers = Vec<(String, Result<Answer, String>)>;
 
 impl Connector {
-    pub(super) fn to(&self, url: &str) -> Api {
+    pub(crate) fn to(&self, url: &str) -> Api {
         let config = self.tls.config();
         Api { client: HttpsClient::new(url, Arc::new(move || config.clone())), timeout: self.timeout }
     }
@@ -67,7 +67,7 @@ impl Api {
         sent.await.map_err(|_| Error::Transport(format!("no answer within {:?}", self.timeout)))?
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         Ok(serde_json::from_slice(&self.send(path).await?)?)
     }
 
@@ -115,7 +115,7 @@ impl Api {
 }
 
 /// An error's own message.
-pub(super) fn cause(error: Error) -> String {
+pub(crate) fn cause(error: Error) -> String {
     match error {
         Error::Transport(why) => why,
         other => other.to_string(),
@@ -129,25 +129,25 @@ fn failed_checks(body: &str) -> String {
 }
 
 impl Server {
-    pub(super) fn status(&self) -> Option<&ServerStatus> {
+    pub(crate) fn status(&self) -> Option<&ServerStatus> {
         self.answer.as_ref().ok()?.status.as_ref()
     }
 
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.answer.as_ref().is_ok_and(|answer| answer.unready.is_none())
     }
 
-    pub(super) fn is_voter(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.peer.member && !self.peer.learner
     }
 
-    pub(super) fn serves_api(&self) -> bool {
+    pub(crate) fn serves_api(&self) -> bool {
         self.is_ready() && self.peer.role != Role::Store
     }
 }
 
 /// Asks the servers that this host knows, and then those that they know.
-pub(super) async fn servers(local: &Local, connector: &Connector) -> Vec<Server> {
+pub(crate) async fn servers(local: &Local, connector: &Connector) -> Vec<Server> {
     let mut answers = Answers::new();
     let known = local.known.iter().filter_map(|peer| url_of(local, peer));
     ask_new(&mut answers, local.url.iter().chain(&local.given).cloned().chain(known), connector).await;
@@ -159,7 +159,7 @@ pub(super) async fn servers(local: &Local, connector: &Connector) -> Vec<Server>
 }
 
 /// Asks each API server about the nodes' tunnels to it. Those of an earlier release are left out.
-pub(super) async fn tunnels(servers: &[Server], connector: &Connector) -> Tunnels {
+pub(crate) async fn tunnels(servers: &[Server], connector: &Connector) -> Tunnels {
     // A server must give up on a node before this command gives up on the server.
     let path = format!("{PREFIX}{}?timeout_ms={}", node_health::ROUTE, connector.timeout.as_millis() / 2);
     let asked = servers.iter().filter(|server| server.serves_api()).map(async |server| {

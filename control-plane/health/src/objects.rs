@@ -7,8 +7,8 @@ use skiff_kube::core::{Event, Node};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::{Error, escape};
 
-use super::probe::{Api, cause};
-use super::report::{AddonRow, AddonState, NodeCondition, NodeRow};
+use crate::probe::{Api, cause};
+use crate::report::{AddonRow, AddonState, NodeCondition, NodeRow};
 
 const ADDONS: &str = "/apis/k3s.cattle.io/v1/namespaces/kube-system/addons";
 const ADDON_EVENTS: &str = "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.kind%3DAddon";
@@ -70,12 +70,12 @@ async fn list<T: DeserializeOwned>(api: &Api, path: &str) -> Result<Vec<T>, Stri
     }
 }
 
-pub(super) async fn nodes(api: &Api) -> Result<Vec<NodeRow>, String> {
+pub(crate) async fn nodes(api: &Api) -> Result<Vec<NodeRow>, String> {
     Ok(list(api, "/api/v1/nodes").await?.iter().map(node).collect())
 }
 
 /// The only Node that an agent may read; none if it is not registered.
-pub(super) async fn own_node(api: &Api, name: &str) -> Result<Vec<NodeRow>, String> {
+pub(crate) async fn own_node(api: &Api, name: &str) -> Result<Vec<NodeRow>, String> {
     match api.get::<Node>(&format!("/api/v1/nodes/{}", escape(name))).await {
         Ok(own) => Ok(vec![node(&own)]),
         Err(Error::Status { code: 404, .. }) => Ok(Vec::new()),
@@ -110,7 +110,7 @@ fn node(node: &Node) -> NodeRow {
 }
 
 /// The manifests and HelmCharts, and the Deployments in kube-system that are named after one.
-pub(super) async fn addons(api: &Api) -> Result<Vec<AddonRow>, String> {
+pub(crate) async fn addons(api: &Api) -> Result<Vec<AddonRow>, String> {
     let (addons, events, charts, deployments) = tokio::try_join!(
         list::<Addon>(api, ADDONS),
         list::<Event>(api, ADDON_EVENTS),

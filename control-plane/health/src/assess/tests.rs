@@ -1,9 +1,9 @@
 use serde_json::{Value, from_value, json};
 
 use super::*;
-use crate::status::probe::Answer;
-use crate::status::report::NodeCondition;
-use crate::status::text;
+use crate::probe::Answer;
+use crate::report::NodeCondition;
+use crate::text;
 
 fn now() -> SystemTime {
     DateTime::parse_from_rfc3339("2030-01-02T00:00:00Z").unwrap().into()

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Assessment, EMBEDDED};
-use crate::status::probe::Server;
-use crate::status::report::{Area, LeaderRow};
+use crate::probe::Server;
+use crate::report::{Area, LeaderRow};
 
 impl Assessment<'_> {
     pub(super) fn server_faults(&mut self) {

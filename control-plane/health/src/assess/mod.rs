@@ -10,16 +10,15 @@ use chrono::DateTime;
 use skiff_control_plane::pki::DAY;
 use skiff_control_plane::snapshots::SnapshotFile;
 use skiff_control_plane::supervisor::Role;
-use skiff_control_plane::supervisor::status::{ServerStatus, Validity};
+use skiff_control_plane::supervisor::status::{EMBEDDED, EXTERNAL_ETCD, ServerStatus, Validity};
 
-use super::host::Local;
-use super::probe::{Server, Tunnels};
-use super::report::{
+use crate::certificate::rfc3339;
+use crate::host::Local;
+use crate::probe::{Server, Tunnels};
+use crate::report::{
     AddonRow, AddonState, Area, Certificate, Datastore, Health, LocalRow, NodeRow, Problem, Report,
     ServerRow, ServerState, Snapshot,
 };
-use crate::certificate::shown;
-use crate::server::describe::{EMBEDDED, EXTERNAL_ETCD};
 
 /// In revisions. The servers are not asked at the same instant, so a busy cluster always shows some lag.
 const MAX_LAG: i64 = 5000;
@@ -30,22 +29,23 @@ const QUORUM_REMEDY: &str = "Start or reconnect the other servers. If most are g
                              on one: skiff server --cluster-reset";
 
 /// What the host and the servers have told. Nodes and add-ons are `None` if nobody was asked.
-pub(super) struct Observed {
-    pub(super) local: Local,
-    pub(super) servers: Vec<Server>,
-    pub(super) tunnels: Tunnels,
-    pub(super) nodes: Option<Result<Vec<NodeRow>, String>>,
-    pub(super) addons: Option<Result<Vec<AddonRow>, String>>,
+pub(crate) struct Observed {
+    pub(crate) local: Local,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) tunnels: Tunnels,
+    pub(crate) nodes: Option<Result<Vec<NodeRow>, String>>,
+    pub(crate) addons: Option<Result<Vec<AddonRow>, String>>,
 }
 
 /// Which problems are reported.
 #[derive(Default)]
-pub(super) struct Policy {
+pub struct Policy {
     /// Empty for all.
-    pub(super) areas: Vec<Area>,
+    pub areas: Vec<Area>,
     /// Names of servers, nodes and add-ons.
-    pub(super) ignored: Vec<String>,
-    pub(super) max_snapshot_age: Option<Duration>,
+    pub ignored: Vec<String>,
+    /// The age at which the newest snapshot is a problem.
+    pub max_snapshot_age: Option<Duration>,
 }
 
 impl Policy {
@@ -65,7 +65,7 @@ struct Assessment<'a> {
     problems: Vec<Problem>,
 }
 
-pub(super) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> Report {
+pub(crate) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> Report {
     let Observed { local, servers, .. } = observed;
     let newest = servers.iter().filter_map(|server| Some((server.is_ready(), server.status()?)));
     let newest =
@@ -285,7 +285,7 @@ impl Assessment<'_> {
         all.min_by_key(|(_, certificate)| certificate.not_after).map(|(host, first)| Certificate {
             host: host.clone(),
             file: first.file.clone(),
-            expires_at: shown(first.not_after),
+            expires_at: rfc3339(first.not_after),
             days_left: first.not_after.duration_since(now).unwrap_or_default().as_secs() / DAY.as_secs(),
         })
     }
@@ -348,11 +348,11 @@ fn with_cause(problem: String, cause: Option<&str>) -> String {
 fn certificate_fault(certificate: &Validity, now: SystemTime) -> Option<String> {
     let Validity { not_before, not_after, is_ca, .. } = *certificate;
     let notice = CA_NOTICE.min(not_after.duration_since(not_before).unwrap_or_default() / 3);
-    let end = shown(not_after);
+    let end = rfc3339(not_after);
     match not_after.duration_since(now) {
         Err(_) => Some(format!("expired at {end}")),
         Ok(_) if not_before > now => {
-            Some(format!("is not valid before {}: check the clocks", shown(not_before)))
+            Some(format!("is not valid before {}: check the clocks", rfc3339(not_before)))
         }
         Ok(left) if is_ca && left < notice => {
             Some(format!("expires at {end}: run skiff certificate rotate-ca"))

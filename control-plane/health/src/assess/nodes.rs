@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assessment, Observed, with_cause};
-use crate::status::report::{Area, NodeRow};
+use crate::report::{Area, NodeRow};
 
 impl Assessment<'_> {
     pub(super) fn nodes(&mut self) -> Option<Vec<NodeRow>> {

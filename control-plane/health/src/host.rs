@@ -9,7 +9,6 @@ use std::sync::Arc;
 use serde::Deserialize;
 use skiff_agent::layout::{EMBEDDED_MARK, SERVERS_FILE};
 use skiff_control_plane::files;
-use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{Ca, CertificateFile, Names, Pki};
 use skiff_control_plane::supervisor::KnownServers;
@@ -17,33 +16,32 @@ use skiff_control_plane::supervisor::status::{Peer, Validity};
 use skiff_net::tls::{KeyFiles, PeerClientTls, TlsOptions};
 
 use crate::certificate;
-use crate::cli::Settings;
 
 /// Where a server listens that has not saved its address.
 const DEFAULT_URL: &str = "https://127.0.0.1:6443";
 
 /// This host, and its credentials.
-pub(super) struct Host {
-    pub(super) local: Local,
+pub struct Host {
+    pub(crate) local: Local,
     /// The admin's client certificate on a server, and the kubelet's on an agent.
-    pub(super) tls: Arc<PeerClientTls>,
+    pub(crate) tls: Arc<PeerClientTls>,
 }
 
 /// This host's server or agent.
 #[derive(Default)]
-pub(super) struct Local {
-    pub(super) is_agent: bool,
+pub(crate) struct Local {
+    pub(crate) is_agent: bool,
     /// The node's name; empty if it is not known.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Whether a process holds its directory's lock.
-    pub(super) is_running: bool,
+    pub(crate) is_running: bool,
     /// The URL of this host's server.
-    pub(super) url: Option<String>,
+    pub(crate) url: Option<String>,
     /// The servers as they were last known.
-    pub(super) known: Vec<Peer>,
+    pub(crate) known: Vec<Peer>,
     /// `--server`.
-    pub(super) given: Option<String>,
-    pub(super) certificates: Vec<Validity>,
+    pub(crate) given: Option<String>,
+    pub(crate) certificates: Vec<Validity>,
 }
 
 /// The file of an agent's load balancer.
@@ -53,18 +51,12 @@ struct SavedServers {
     servers: Vec<String>,
 }
 
-/// The validated `--server`.
-pub(super) fn given_server(settings: &Settings) -> Result<Option<String>, String> {
-    let text = Some(settings.text("server")).filter(|text| !text.is_empty());
-    let url = text.map(ServerUrl::parse).transpose().map_err(|problem| format!("--server: {problem}"))?;
-    Ok(url.map(|url| url.to_string()))
-}
-
 impl Host {
+    /// `server` is the URL of one more server to ask. `warn` is called for a file that is ignored.
+    ///
     /// # Errors
     /// The data directory is unreadable, or has neither a server nor an agent.
-    pub(super) fn read(settings: &Settings) -> Result<Host, String> {
-        let data_dir = Path::new(settings.text("data-dir"));
+    pub fn read(data_dir: &Path, server: Option<String>, warn: fn(&str)) -> Result<Host, String> {
         let layout = Layout::new(data_dir);
         let (pki, agent_dir) = (Pki::new(layout.tls(), Names::default()), data_dir.join("agent"));
         let has_server = exists(&pki.file("client-admin", "crt"))?;
@@ -75,7 +67,7 @@ impl Host {
             && is_locked(&agent_dir)
             && !is_locked(layout.server());
         let mut host = match (has_server && !is_only_agent, has_agent) {
-            (true, _) => Host::server(data_dir, &layout, &pki)?,
+            (true, _) => Host::server(data_dir, &layout, &pki, warn)?,
             (false, true) => Host::agent(data_dir, &agent_dir)?,
             (false, false) => {
                 return Err(format!(
@@ -85,13 +77,13 @@ impl Host {
                 ));
             }
         };
-        host.local.given = given_server(settings)?;
+        host.local.given = server;
         Ok(host)
     }
 
-    fn server(data_dir: &Path, layout: &Layout, pki: &Pki) -> Result<Host, String> {
+    fn server(data_dir: &Path, layout: &Layout, pki: &Pki, warn: fn(&str)) -> Result<Host, String> {
         let known = KnownServers::read(layout).unwrap_or_else(|problem| {
-            eprintln!("skiff status: ignoring the saved list of servers: {problem}");
+            warn(&format!("ignoring the saved list of servers: {problem}"));
             None
         });
         let mut files = pki.check()?;
@@ -182,7 +174,7 @@ mod tests {
     fn a_lock_counts_only_while_its_process_holds_it() {
         let dir = tempfile::tempdir().unwrap();
         assert!(!is_locked(dir.path()));
-        let lock = crate::process::lock_dir("directory", dir.path()).unwrap();
+        let lock = skiff_net::process::lock_dir("directory", dir.path()).unwrap();
         assert!(is_locked(dir.path()));
         drop(lock);
         assert!(!is_locked(dir.path()));

@@ -2,18 +2,18 @@
 
 use std::net::IpAddr;
 
-use skiff_console::table;
+use skiff_console::{human_bytes, table};
 use skiff_control_plane::supervisor::Role;
 use skiff_health::one_line;
 
-use super::report::{AddonRow, AddonState, Datastore, Health, NodeRow, Report, ServerRow, ServerState};
-use crate::util::output::human_bytes;
+use crate::report::{AddonRow, AddonState, Datastore, Health, NodeRow, Report, ServerRow, ServerState};
 
 const UNKNOWN: &str = "unknown";
 /// Of problems and of notes. The rest are counted; the JSON form has all.
 const MAX_ENTRIES: usize = 20;
 
-pub(super) fn page(report: &Report) -> String {
+/// The report as `skiff status` prints it.
+pub fn page(report: &Report) -> String {
     let local = &report.local;
     let health = match report.health {
         Health::Healthy => "healthy",
