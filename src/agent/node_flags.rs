@@ -15,7 +15,6 @@ use crate::cli::agent::AGENT;
 use crate::cli::{Settings, value};
 use crate::component_args::{KubeletArgs, KubeletArgsError, proxy_options};
 use crate::server::config::addresses;
-use crate::takeover;
 
 /// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
 /// it.
@@ -51,7 +50,7 @@ pub(crate) fn node_options(settings: &Settings, data_dir: &Path, warnings: &mut 
     Options {
         dir: flags.dir.clone(),
         node_dir,
-        finished_takeover: takeover::finished_marker(&Layout::new(data_dir)),
+        finished_takeover: skiff_takeover::finished_marker(&Layout::new(data_dir)),
         listen,
         is_autonomous: settings.bool("node-autonomy"),
         bind_address: flags.given("bind-address").and_then(|text| text.parse().ok()),

@@ -6,11 +6,10 @@ use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::token::{self, password_of};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
-use skiff_takeover::Source;
+use skiff_takeover::{Source, Unit};
 use skiff_token::Token;
 
 use super::TakeoverArgs;
-use super::unit::Unit;
 use crate::cli::agent::AGENT;
 use crate::cli::flag::{Kind, Table};
 use crate::cli::server::SERVER;
@@ -98,6 +97,35 @@ impl K3s {
         let bin_dir =
             program.parent().filter(|dir| dir.is_absolute()).unwrap_or(Path::new(BIN_DIR)).to_owned();
         Ok(K3s { is_agent, table, settings, overrides, data_dir, config_dir, bin_dir, unit, notes })
+    }
+
+    /// Refuses to write below K3s's directories. Changes nothing.
+    pub(super) fn check_apart(&self, args: &TakeoverArgs) -> Result<(), String> {
+        let resolve = |path: &Path| {
+            let path = &std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+            let existing = path
+                .ancestors()
+                .find_map(|base| Some((base.canonicalize().ok()?, path.strip_prefix(base).ok()?)));
+            existing.map_or_else(|| path.to_owned(), |(base, rest)| base.join(rest))
+        };
+        let written = [
+            ("data-dir", Some(&args.data_dir)),
+            ("config", Some(&args.config)),
+            ("scratch-dir", args.scratch_dir.as_ref()),
+        ];
+        for (flag, path) in written {
+            if path.is_some_and(|path| resolve(path).starts_with(resolve(&self.data_dir))) {
+                return Err(format!("--{flag} must be outside K3s's data directory, which stays as it is"));
+            }
+        }
+        let drop_ins = format!("{}.d", self.settings.text("config"));
+        match [self.settings.text("config"), &drop_ins]
+            .iter()
+            .any(|own| resolve(&args.config).starts_with(resolve(own.as_ref())))
+        {
+            true => Err("--config must not be a config file of K3s, which stays as it is".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// Where its datastore is.

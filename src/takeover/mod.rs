@@ -1,8 +1,8 @@
 //! `skiff takeover`: turns a stopped K3s server or agent into Skiff's, and leaves K3s's files as they are.
 //!
-//! * `k3s`, `unit`: K3s's settings, from its config files and its systemd unit.
+//! * `k3s`: K3s's settings, from its config files and its systemd unit.
 //! * `config`: Skiff's config file.
-//! * `run`: the steps; `target`: the directory and files that they write; `notes`: what they announce.
+//! * `run`: the steps; `notes`: what they announce.
 //! * `remove`: the later removal of K3s.
 
 mod config;
@@ -10,16 +10,12 @@ mod k3s;
 mod notes;
 mod remove;
 mod run;
-mod target;
-mod unit;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
 use skiff_telemetry::logging::{self, LogOptions};
-
-pub(crate) use target::finished_marker;
 
 use crate::cli::server::CONFIG_FILE;
 use crate::process;

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
+use skiff_takeover::finished_marker;
 use skiff_takeover::remains::{Installation, Remains};
 
+use super::TakeoverArgs;
 use super::k3s::K3s;
-use super::{TakeoverArgs, finished_marker};
 
 const STATE_DIR: &str = "/run/k3s";
 /// The places of Skiff's units, whose flags may name K3s's files too.

@@ -8,11 +8,10 @@ use skiff_control_plane::layout::Layout;
 use skiff_files::try_blocking;
 use skiff_store_tools::etcdutl::ScratchDir;
 use skiff_takeover::manifests::UserFiles;
-use skiff_takeover::{Cluster, Error, Report, is_empty};
+use skiff_takeover::{Cluster, Error, Report, Target, is_empty};
 
 use super::config::ConfigFile;
 use super::k3s::{K3s, invalid};
-use super::target::Target;
 use super::{TakeoverArgs, notes, remove};
 use crate::agent;
 use crate::process;
@@ -32,11 +31,11 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
             "--settings-only needs --server or --datastore-endpoint: those of the cluster to join".to_owned()
         );
     }
-    Target::check_apart(&args, &k3s)?;
+    k3s.check_apart(&args)?;
     if args.remove_k3s {
         return remove::run(&args, k3s);
     }
-    Target::check(&args)?;
+    Target::check(&args.data_dir, &args.config)?;
     let source = (!joins).then(|| k3s.source(args.from.as_deref())).transpose()?;
     let work_dir = files::folder_of(&Layout::new(&args.data_dir).unfinished_takeover()).to_owned();
     let lock = (!args.dry_run).then(|| process::lock_dir("takeover directory", &work_dir)).transpose()?;
@@ -71,7 +70,7 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
     let server = server.map_err(|problem| invalid(&problem))?;
 
     // Again, under the lock: reading may have taken long.
-    let target = Target::check(&args)?;
+    let target = Target::check(&args.data_dir, &args.config)?;
     written.iter().try_for_each(|(path, contents)| target.check_file(path, contents))?;
     for name in user_files.paths() {
         target.check_copy(&k3s.data_dir.join(name), &args.data_dir.join(name))?;

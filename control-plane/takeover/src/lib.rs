@@ -2,9 +2,10 @@
 //! `skiff server` restores like one of its own. K3s has no counterpart.
 //!
 //! * `source`, `etcd_wal`: K3s's datastore, read into a private replica.
+//! * `unit`: K3s's command line and environment, from its systemd unit.
 //! * `bootstrap`: K3s's CAs, keys and tokens.
 //! * `object`, `survey`, `packaged`: what the objects say of the cluster, and which of them only K3s can use.
-//! * `cluster`: the converted state.
+//! * `cluster`: the converted state; `target`: the directory and files that it is written to.
 //! * [`manifests`]: the files that users added to K3s's data directory.
 //! * [`remains`]: the later removal of K3s.
 //!
@@ -21,6 +22,8 @@ mod packaged;
 pub mod remains;
 mod source;
 mod survey;
+mod target;
+mod unit;
 
 use std::path::{Path, PathBuf};
 
@@ -29,6 +32,8 @@ pub use charts::Charts;
 pub use cluster::{Cluster, Report};
 pub use source::{Replica, Source, is_empty};
 pub use survey::Survey;
+pub use target::{Target, finished_marker};
+pub use unit::Unit;
 
 /// Why a takeover failed. No message contains a secret.
 #[derive(Debug, thiserror::Error)]

@@ -3,20 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::file;
+use skiff_flags::file;
 
 /// What a unit starts.
 #[derive(Debug, Default)]
-pub(super) struct Unit {
-    pub(super) program: PathBuf,
+pub struct Unit {
+    /// The first word of `ExecStart`.
+    pub program: PathBuf,
     /// The arguments after the program.
-    pub(super) arguments: Vec<String>,
-    pub(super) environment: BTreeMap<String, String>,
+    pub arguments: Vec<String>,
+    /// From `Environment` and `EnvironmentFile`.
+    pub environment: BTreeMap<String, String>,
 }
 
 impl Unit {
     /// Reads a unit, its drop-ins and its environment files.
-    pub(super) fn read(path: &Path) -> Result<Unit, String> {
+    pub fn read(path: &Path) -> Result<Unit, String> {
         let drop_ins = std::fs::read_dir(format!("{}.d", path.display())).into_iter().flatten().flatten();
         let mut paths: Vec<PathBuf> = drop_ins.map(|entry| entry.path()).collect();
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "conf"));

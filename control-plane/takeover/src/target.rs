@@ -10,10 +10,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
-use skiff_takeover::manifests::are_equal;
 
-use super::TakeoverArgs;
-use super::k3s::K3s;
+use crate::manifests::are_equal;
 
 const VERSION: u32 = 1;
 
@@ -26,46 +24,18 @@ struct Attempt {
 }
 
 /// A target that is empty, or holds an unfinished takeover.
-pub(super) struct Target {
-    pub(super) layout: Layout,
+pub struct Target {
+    /// The data directory.
+    pub layout: Layout,
     /// What an earlier attempt has written.
     earlier: Vec<String>,
 }
 
 impl Target {
-    /// Refuses to write below K3s's directories. Changes nothing.
-    pub(super) fn check_apart(args: &TakeoverArgs, k3s: &K3s) -> Result<(), String> {
-        let resolve = |path: &Path| {
-            let path = &std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-            let existing = path
-                .ancestors()
-                .find_map(|base| Some((base.canonicalize().ok()?, path.strip_prefix(base).ok()?)));
-            existing.map_or_else(|| path.to_owned(), |(base, rest)| base.join(rest))
-        };
-        let written = [
-            ("data-dir", Some(&args.data_dir)),
-            ("config", Some(&args.config)),
-            ("scratch-dir", args.scratch_dir.as_ref()),
-        ];
-        for (flag, path) in written {
-            if path.is_some_and(|path| resolve(path).starts_with(resolve(&k3s.data_dir))) {
-                return Err(format!("--{flag} must be outside K3s's data directory, which stays as it is"));
-            }
-        }
-        let drop_ins = format!("{}.d", k3s.settings.text("config"));
-        match [k3s.settings.text("config"), &drop_ins]
-            .iter()
-            .any(|own| resolve(&args.config).starts_with(resolve(own.as_ref())))
-        {
-            true => Err("--config must not be a config file of K3s, which stays as it is".to_owned()),
-            false => Ok(()),
-        }
-    }
-
     /// Checks the data directory and the config file. Changes nothing.
-    pub(super) fn check(args: &TakeoverArgs) -> Result<Target, String> {
-        let layout = Layout::new(&args.data_dir);
-        let (marker, shown) = (layout.unfinished_takeover(), args.data_dir.display());
+    pub fn check(data_dir: &Path, config: &Path) -> Result<Target, String> {
+        let layout = Layout::new(data_dir);
+        let (marker, shown) = (layout.unfinished_takeover(), data_dir.display());
         let mut target = Target { layout, earlier: Vec::new() };
         let server = match fs::read_dir(target.layout.server()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -82,23 +52,23 @@ impl Target {
             return Err(format!(
                 "K3s was already taken over into {shown}; nothing was changed. To start again from K3s's data, stop \
                  Skiff, and move that directory and {} away",
-                args.config.display()
+                config.display()
             ));
         } else if server.into_iter().any(|entry| entry.file_name() != "LOCK")
-            || args.data_dir.join("agent/joined.json").exists()
+            || data_dir.join("agent/joined.json").exists()
         {
             return Err(format!("{shown} is not empty: move it away, or choose another --data-dir"));
         }
-        let drop_ins = format!("{}.d", args.config.display());
+        let drop_ins = format!("{}.d", config.display());
         if fs::read_dir(&drop_ins).is_ok_and(|mut entries| entries.next().is_some()) {
             return Err(format!("{drop_ins} is not empty: move it away, and pass its settings with --set"));
         }
-        target.check_file(&args.config, b"")?;
+        target.check_file(config, b"")?;
         Ok(target)
     }
 
     /// Refuses to replace a file that has other contents, unless an earlier attempt wrote it.
-    pub(super) fn check_file(&self, path: &Path, contents: &[u8]) -> Result<(), String> {
+    pub fn check_file(&self, path: &Path, contents: &[u8]) -> Result<(), String> {
         match files::read(path)?.is_none_or(|found| found == contents)
             || self.has_written(&path.to_string_lossy())
         {
@@ -108,7 +78,7 @@ impl Target {
     }
 
     /// The same for the copy of a file. An earlier attempt has checked that before it left a part of one.
-    pub(super) fn check_copy(&self, from: &Path, to: &Path) -> Result<(), String> {
+    pub fn check_copy(&self, from: &Path, to: &Path) -> Result<(), String> {
         let failed = |error| format!("failed to compare {} with {}: {error}", from.display(), to.display());
         match !self.earlier.is_empty() || !to.exists() || are_equal(from, to).map_err(failed)? {
             true => Ok(()),
@@ -116,12 +86,13 @@ impl Target {
         }
     }
 
-    pub(super) fn has_written(&self, place: &str) -> bool {
+    /// Whether an earlier attempt has begun to write there.
+    pub fn has_written(&self, place: &str) -> bool {
         self.earlier.iter().any(|earlier| earlier == place)
     }
 
     /// Records the places that will be written, and discards the server's files of an earlier attempt.
-    pub(super) fn begin(&self, places: Vec<String>) -> Result<(), String> {
+    pub fn begin(&self, places: Vec<String>) -> Result<(), String> {
         let attempt = Attempt { version: VERSION, places: [self.earlier.clone(), places].concat() };
         files::write(
             &self.layout.unfinished_takeover(),
@@ -136,7 +107,7 @@ impl Target {
     }
 
     /// Lets a server start.
-    pub(super) fn finish(&self) -> Result<(), String> {
+    pub fn finish(&self) -> Result<(), String> {
         let (marker, finished) = (self.layout.unfinished_takeover(), finished_marker(&self.layout));
         let renamed =
             fs::rename(&marker, &finished).and_then(|()| File::open(files::folder_of(&marker))?.sync_all());
@@ -145,7 +116,7 @@ impl Target {
 }
 
 /// The file that a complete takeover leaves in a data directory.
-pub(crate) fn finished_marker(layout: &Layout) -> PathBuf {
+pub fn finished_marker(layout: &Layout) -> PathBuf {
     layout.unfinished_takeover().with_file_name("finished")
 }
 
