@@ -1,4 +1,4 @@
-//! The import rules of ARCHITECTURE.md, between the crates and within the API server.
+//! The import rules of ARCHITECTURE.md, between the crates and within the API server and the kubelet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -172,5 +172,27 @@ fn the_modules_of_the_api_server_have_no_cycle() {
     for (module, above) in [("resource", "engine"), ("resource", "webhook"), ("admission", "engine")] {
         assert!(graph.contains_key(above), "there is no module {above}");
         assert_eq!(reachable(&graph, module).get(above), None);
+    }
+}
+
+#[test]
+fn the_modules_of_the_kubelet_have_no_cycle() {
+    let source = Path::new(ROOT).join("agent/kubelet/src");
+    let mut graph = modules(&source);
+    // A name that the root re-exports leads to its module.
+    let root = std::fs::read_to_string(source.join("lib.rs")).expect("the crate's root");
+    let mut exports = BTreeMap::<&str, &str>::new();
+    for export in root.split("\npub use ").skip(1) {
+        let path = export.split(';').next().unwrap_or_default();
+        let (_, names) = path.rsplit_once("::").expect("a path");
+        exports.extend(first_segments(names).into_iter().map(|name| (name, first_segments(path)[0])));
+    }
+    for (module, imports) in &mut graph {
+        let resolve = |name: &String| exports.get(name.as_str()).copied().unwrap_or(name.as_str()).to_owned();
+        *imports = imports.iter().map(resolve).filter(|name| name != module).collect();
+    }
+    assert!(graph["pods"].contains("worker") && graph["context"].contains("config"), "{graph:?}");
+    for module in graph.keys() {
+        assert_eq!(reachable(&graph, module).get(module), None, "a cycle");
     }
 }

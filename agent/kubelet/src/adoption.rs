@@ -6,8 +6,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use crate::kubelet::UPSTREAM_STATE;
+use crate::KubeletError;
 
+/// A file that upstream's kubelet always keeps in its root folder, and this one never.
+pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
 /// Upstream's kubelet listens on these in its root folder, and leaves them behind when it ends.
 const SOCKETS: [&str; 2] = ["pod-resources/kubelet.sock", "device-plugins/kubelet.sock"];
 
@@ -31,7 +33,12 @@ pub enum AdoptionError {
     File(PathBuf, io::Error),
 }
 
-/// Makes [`crate::check_root`] accept the folder of an upstream kubelet that has ended with all its pods.
+/// Fails where a root folder is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
+pub fn check_root(root: &Path) -> Result<(), KubeletError> {
+    if root.join(UPSTREAM_STATE).exists() { Err(KubeletError::ForeignRoot(root.to_owned())) } else { Ok(()) }
+}
+
+/// Makes [`check_root`] accept the folder of an upstream kubelet that has ended with all its pods.
 ///
 /// Only for the node that succeeds it in the same cluster: any other would remove those pods' folders. It blocks.
 pub fn adopt_root(root: &Path) -> Result<(), AdoptionError> {
@@ -85,7 +92,6 @@ fn names(dir: &Path) -> Result<Vec<String>, AdoptionError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check_root;
 
     #[test]
     fn a_pod_that_still_runs_is_found_under_either_cgroup_driver() {

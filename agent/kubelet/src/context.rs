@@ -13,13 +13,8 @@ use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
 use tokio::sync::{Mutex, Notify, watch};
 
-use crate::eviction::Pressure;
-use crate::images::Images;
 use crate::metrics::Metrics;
-use crate::node::Machine;
-use crate::pods::Pods;
-use crate::runtime::RuntimeState;
-use crate::spec::large_environment::LargeEnvironments;
+use crate::state::{Images, LargeEnvironments, Machine, Pods, Pressure, RuntimeState};
 use crate::userns::UserNamespaces;
 use crate::{Config, NetworkHook};
 

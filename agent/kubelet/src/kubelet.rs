@@ -22,17 +22,13 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use crate::adoption::check_root;
 use crate::context::{Context, node_reference};
-use crate::images::Images;
 use crate::job::blocking;
 use crate::metrics::Metrics;
-use crate::node::Machine;
-use crate::pods::Pods;
+use crate::state::{Images, Machine, Pods};
 use crate::userns::UserNamespaces;
 use crate::{Config, KubeletError, NetworkHook, eviction, host, logs, node, pods, runtime, shutdown};
-
-/// A file that upstream's kubelet always keeps in its root folder, and this one never.
-pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
 
 /// A file by which the scripts of `install.sh` know a root folder as Skiff's.
 const MARK: &str = "skiff-kubelet";
@@ -240,11 +236,6 @@ fn fit_to_cgroups(config: &mut Config, cgroups: &Cgroups) {
     }
 }
 
-/// Fails where a root folder is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
-pub fn check_root(root: &Path) -> Result<(), KubeletError> {
-    if root.join(UPSTREAM_STATE).exists() { Err(KubeletError::ForeignRoot(root.to_owned())) } else { Ok(()) }
-}
-
 /// Makes the kubelet's folders, and locks its root.
 fn claim_folders(config: &Config) -> Result<File, KubeletError> {
     let failed = |path: &Path| {
@@ -308,6 +299,7 @@ impl Host for Kubelet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::adoption::UPSTREAM_STATE;
 
     #[test]
     fn the_root_folder_of_another_kubelet_is_refused() {

@@ -7,12 +7,14 @@
 //! spec/       a pod's spec as CRI wants it: environment, mounts, security, resources, DNS
 //! prober/     probes and lifecycle hooks
 //! volumes/    claims, nfs and CSI volumes: set up and torn down beside the worker
-//! images/     pulls, credentials, garbage collection
+//! images/     pulls and garbage collection
+//! registry/   image references, credentials and their providers
 //! node/       the Node, its status and its lease
 //! network     the hook between a pod's sandbox and its first container
 //! eviction/   what happens when the node runs low
 //! shutdown/   what happens when the host shuts down
 //! runtime     the runtime's health, and its events as wake-ups of workers
+//! state/      what all of these share through `context`; it imports none of their loops
 //! ```
 //!
 //! What runs is known from the runtime alone, so a restart of the kubelet disturbs no container. Workers sleep
@@ -22,6 +24,7 @@
 
 mod admission;
 mod adoption;
+mod blocked;
 mod config;
 mod context;
 mod devices;
@@ -39,20 +42,23 @@ mod network;
 mod node;
 mod pods;
 mod prober;
+mod registry;
 mod runtime;
 mod shutdown;
 mod spec;
+mod state;
+mod sysctl;
 #[cfg(test)]
 mod testing;
 mod userns;
 mod volumes;
 mod worker;
 
-pub use adoption::{AdoptionError, adopt_root};
+pub use adoption::{AdoptionError, adopt_root, check_root};
 pub use config::{Config, ConfigError, ConfigFiles, FileError, FileSetting, FlagEffect, Signal, Threshold};
 pub use error::KubeletError;
 pub use host::KERNEL_TUNABLES;
-pub use kubelet::{Kubelet, check_root};
+pub use kubelet::Kubelet;
 pub use network::{NetworkHook, Start};
 pub use shutdown::PodShutdown;
 pub use spec::env::service_variables;

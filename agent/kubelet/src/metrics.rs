@@ -6,7 +6,7 @@ use prometheus::{
     TextEncoder,
 };
 
-use crate::pods::Pods;
+use crate::state::Pods;
 
 /// The kubelet's share of the process's registry: what the CRI client, the cgroups and the volumes record.
 const SHARED_PREFIXES: [&str; 3] = ["kubelet_", "storage_operation_", "volume_manager_"];

@@ -8,9 +8,9 @@ use skiff_kube::Object;
 use skiff_kube::core::{Container, Pod};
 use skiff_kube::pod::{containers, spec};
 
-use super::host_ports;
+use crate::spec::is_host_network;
 use crate::spec::sources::{Source, of_environment};
-use crate::spec::{is_host_network, members};
+use crate::state::{host_ports, members};
 
 /// The reason of events and statuses.
 pub(crate) const REASON: &str = "PodLimitExceeded";

@@ -5,7 +5,7 @@
 pub(crate) mod limits;
 pub(crate) mod preemption;
 pub(crate) mod resize;
-pub(crate) mod sysctl;
+mod sysctl;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,15 +16,10 @@ use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
 use skiff_kube::scheduling::taints;
 use skiff_kube::{Quantity, quantity};
 
-pub(crate) use resize::ResizePending;
-
 use crate::Config;
 use crate::context::Context;
-use crate::eviction::{Pressure, is_critical};
-use crate::node::Machine;
-use crate::pods::is_static;
-use crate::runtime::RuntimeState;
 use crate::spec::security::needs_apparmor;
+use crate::state::{Machine, Pressure, RuntimeState, host_ports, is_critical, is_static};
 
 /// A pod, and the node that it wants to run on.
 pub(crate) struct Candidate<'a> {
@@ -214,12 +209,6 @@ pub(crate) fn admit(candidate: &Candidate<'_>) -> Result<(), Rejection> {
         }
     }
     if has_port_conflict(pod, others) { Err(Rejection::Ports) } else { Ok(()) }
-}
-
-pub(crate) fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
-    containers(pod)
-        .flat_map(|container| container.ports.iter().flatten())
-        .filter(|port| port.host_port.unwrap_or(0) > 0)
 }
 
 fn has_port_conflict(pod: &Pod, others: &[Arc<Pod>]) -> bool {

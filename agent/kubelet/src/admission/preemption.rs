@@ -10,8 +10,7 @@ use skiff_kube::pod::{Qos, qos, requests, spec};
 use skiff_kube::{Quantity, quantity};
 
 use super::{Candidate, admit};
-use crate::eviction::is_critical;
-use crate::pods::is_static;
+use crate::state::{is_critical, is_static};
 
 /// By resource; CPU in millicores.
 type Amounts = BTreeMap<String, i64>;

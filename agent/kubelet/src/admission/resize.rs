@@ -4,14 +4,7 @@ use skiff_kube::core::{Container, Pod};
 use skiff_kube::pod::{containers, spec};
 
 use super::{Candidate, Rejection};
-
-/// Why a resize waits: the condition PodResizePending.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ResizePending {
-    /// `Deferred` or `Infeasible`.
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
-}
+use crate::state::ResizePending;
 
 /// Whether a pod asks for other resources than are allocated to it.
 pub(crate) fn is_requested(allocated: &Pod, desired: &Pod) -> bool {

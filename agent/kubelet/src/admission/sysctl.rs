@@ -4,6 +4,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::pod::spec;
 
 use super::Rejection;
+use crate::sysctl::{is_of_ipc, normalize};
 
 /// Those with which a pod can harm only itself.
 const SAFE: [&str; 12] = [
@@ -20,30 +21,6 @@ const SAFE: [&str; 12] = [
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 ];
-
-/// The name with dots between its parts. Written with slashes, its dots belong to the name of an interface.
-pub(crate) fn normalize(name: &str) -> String {
-    let swap = |c| match c {
-        '/' => '.',
-        '.' => '/',
-        c => c,
-    };
-    if name.chars().find(|c| matches!(c, '.' | '/')) == Some('/') {
-        name.chars().map(swap).collect()
-    } else {
-        name.into()
-    }
-}
-
-fn is_of_ipc(name: &str) -> bool {
-    ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|prefix| name.starts_with(prefix))
-}
-
-/// Whether a name or pattern lies within a namespace of the pod.
-pub(crate) fn is_namespaced(pattern: &str) -> bool {
-    let pattern = normalize(pattern);
-    pattern.starts_with("net.") || is_of_ipc(&pattern) || pattern == "kernel.domainname"
-}
 
 pub(super) fn check(pod: &Pod, allowed: &[String]) -> Result<(), Rejection> {
     let spec = spec(pod);

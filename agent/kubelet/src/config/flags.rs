@@ -11,8 +11,8 @@ use skiff_kube::jiff::SignedDuration;
 use skiff_kube::{Quantity, ResourceList, quantity};
 
 use super::{Config, PARALLEL_IMAGE_PULLS, Signal, Threshold};
-use crate::admission::sysctl;
 use crate::names::{is_label_key, is_label_value};
+use crate::sysctl;
 
 /// The longest period that a flag may name.
 const MAX_PERIOD: Duration = Duration::from_secs(366 * 24 * 3600);

@@ -12,18 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_health::{Area, Check};
-use skiff_kube::core::Pod;
-use skiff_kube::{Object, pod};
+use skiff_kube::Object;
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use observe::Pressure;
 use observe::{Breach, Observer};
 pub(crate) use reclaim::DiskReclaimer;
 
 use crate::context::Context;
 use crate::images::{self, Collector};
 use crate::job::holds_within;
-use crate::pods::{Kill, KillCause, PodHandle, Stage, is_static};
+use crate::state::{Kill, KillCause, PodHandle, Stage, is_critical};
 use crate::{Signal, Threshold};
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -31,13 +29,6 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this long beyond its grace period it has had its SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The priority of `system-cluster-critical`.
-pub(crate) const CRITICAL_PRIORITY: i32 = 2_000_000_000;
-
-/// Whether a pod is never evicted.
-pub(crate) fn is_critical(pod: &Pod) -> bool {
-    is_static(pod) || pod::spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
-}
 
 pub(crate) async fn run(context: Arc<Context>, reclaimer: Option<DiskReclaimer>) {
     let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);

@@ -7,7 +7,7 @@ use skiff_stats::{FsStats, PodStats};
 
 use super::{candidates, evict};
 use crate::context::Context;
-use crate::pods::KillCause;
+use crate::state::KillCause;
 
 const RESOURCE: &str = "ephemeral-storage";
 

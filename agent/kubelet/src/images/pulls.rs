@@ -12,15 +12,15 @@ use skiff_volumes::Sources;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::credentials::{self, Credential};
 use super::intents::{self, Intent};
-use super::provider::Requester;
 use super::records::Record;
-use super::reference::Reference;
+use crate::blocked::Blocked;
 use crate::context::Context;
 use crate::job::{Job, blocking};
+use crate::registry::credentials::{self, Credential};
+use crate::registry::provider::Requester;
+use crate::registry::reference::Reference;
 use crate::spec::sources::PodSources;
-use crate::worker::Blocked;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 /// A failed pull shows as ErrImagePull for this long, and then as ImagePullBackOff.

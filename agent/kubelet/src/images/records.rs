@@ -10,8 +10,8 @@ use std::{fs, io};
 
 use parking_lot::Mutex;
 
-use super::credentials::Credential;
 use crate::files;
+use crate::registry::credentials::Credential;
 
 /// The entry of a pull that needed no pull secret.
 const EVERYBODY: &str = "*";

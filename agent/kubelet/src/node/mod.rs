@@ -2,7 +2,6 @@
 
 mod cloud_provider;
 mod lease;
-mod machine;
 mod status;
 
 use std::collections::BTreeMap;
@@ -17,7 +16,6 @@ use skiff_kube::{Api, Backoff, Error, Patch, Selector};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use lease::renew_lease;
-pub(crate) use machine::Machine;
 
 use crate::context::Context;
 

@@ -13,12 +13,13 @@ use skiff_kube::{Api, Object};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Kill, KillCause, PodHandle, is_static, isolation, mirror, orphans, preemption, static_pods};
+use super::{isolation, network, orphans, preemption, static_pods};
 use crate::admission::{self, Candidate, Rejection, limits, resize};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::is_uid;
-use crate::{network, worker};
+use crate::state::{Kill, KillCause, PodHandle, is_static, mirror, owns_condition};
+use crate::worker;
 
 /// Static pods wait this long for the API server, which knows whether they were ready before a restart.
 const API_WAIT: Duration = Duration::from_secs(5);
@@ -126,7 +127,7 @@ impl Dispatcher<'_> {
         let is_static = is_static(&pod);
         // The predecessor of a static pod has its ports and files until it has ended.
         if is_static
-            && context.pods.all().iter().any(|other| other.key == pod.key() && super::is_static(&other.pod()))
+            && context.pods.all().iter().any(|other| other.key == pod.key() && is_static(&other.pod()))
         {
             return;
         }
@@ -261,7 +262,7 @@ fn was_admitted(status: Option<&PodStatus>) -> bool {
 fn concerns_worker(old: &Pod, new: &Pod) -> bool {
     fn foreign(pod: &Pod) -> impl Iterator<Item = &PodCondition> {
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        conditions.filter(|condition| !worker::owns_condition(&condition.type_))
+        conditions.filter(|condition| !owns_condition(&condition.type_))
     }
     let (before, after) = (&old.metadata, &new.metadata);
     old.spec != new.spec

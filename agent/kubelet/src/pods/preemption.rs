@@ -7,10 +7,9 @@ use std::time::Duration;
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 
-use super::{Kill, KillCause, PodHandle};
 use crate::admission::{Candidate, Rejection, preemption};
 use crate::context::Context;
-use crate::eviction::is_critical;
+use crate::state::{Kill, KillCause, PodHandle, is_critical, is_static};
 
 const REASON: &str = "Preempting";
 const MESSAGE: &str = "Preempted in order to admit critical pod";
@@ -28,7 +27,7 @@ pub(super) fn make_room(
     verdict: Result<(), Rejection>,
 ) -> Result<(), Rejection> {
     let may_lack = match &verdict {
-        Ok(()) => super::is_static(pod),
+        Ok(()) => is_static(pod),
         Err(rejection) => matches!(rejection, Rejection::OutOf { .. }),
     };
     let Some(node) = context.node.borrow().clone().filter(|_| may_lack) else { return verdict };

@@ -18,20 +18,13 @@ use skiff_kube::{Object, quantity};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::{is_dns_label, is_dns_subdomain};
+use crate::state::{REMEMBERED, SOURCE};
 
-const SOURCE: &str = "kubernetes.io/config.source";
 const HASH: &str = "kubernetes.io/config.hash";
 /// The file that a pod was read from.
 const PATH: &str = "skiff.io/manifest-path";
-/// In the folder of a static pod: the pod as it was started.
-const REMEMBERED: &str = "static-pod.json";
 /// The largest file.
 const MAX_BYTES: usize = 1 << 20;
-
-/// Whether a pod comes from a file. One from the API server has a resourceVersion, whatever it says of itself.
-pub(crate) fn is_static(pod: &Pod) -> bool {
-    pod.annotation(SOURCE) == Some("file") && pod.metadata.resource_version.is_none()
-}
 
 #[derive(Debug, thiserror::Error)]
 enum ManifestError {
@@ -47,15 +40,6 @@ enum ManifestError {
     Invalid(&'static str, String),
     #[error("static pods may not reference {0}")]
     Reference(&'static str),
-}
-
-/// Keeps a static pod's JSON in its folder, for a kubelet that finds its file changed, gone or broken. It blocks.
-pub(crate) fn remember_static(pod_dir: &Path, json: &[u8]) -> io::Result<()> {
-    let file = pod_dir.join(REMEMBERED);
-    if fs::read(&file).is_ok_and(|known| known == json) {
-        return Ok(());
-    }
-    crate::files::replace(&file, json)
 }
 
 /// The static pods that have a folder.
@@ -273,6 +257,7 @@ fn validate(pod: &Pod) -> Result<(), ManifestError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::is_static;
 
     const WEB: &str = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\nspec:\n  containers:\n  - name: c\n    image: nginx\n";
 

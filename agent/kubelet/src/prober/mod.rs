@@ -14,7 +14,7 @@ use action::{Outcome, Target};
 
 use crate::context::Context;
 use crate::job::Job;
-use crate::pods::PodHandle;
+use crate::state::PodHandle;
 
 /// A container that is not ready or started yet is asked once more this long after its initial delay, without
 /// a failure counting, so that it need not wait for a whole period.

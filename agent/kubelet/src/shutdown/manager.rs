@@ -15,9 +15,8 @@ use super::logind::Logind;
 use super::{dbus, interrupted};
 use crate::Config;
 use crate::context::Context;
-use crate::eviction::CRITICAL_PRIORITY;
 use crate::job::holds_within;
-use crate::pods::{Kill, KillCause, PodHandle, Stage, is_static};
+use crate::state::{CRITICAL_PRIORITY, Kill, KillCause, PodHandle, Stage, is_static};
 
 const RECONNECT: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// After the last grace period, for the final statuses to reach the API server.

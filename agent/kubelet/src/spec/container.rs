@@ -9,8 +9,9 @@ use skiff_volumes::PodVolumes;
 
 use super::expand::Expander;
 use super::sources::PodSources;
-use super::{Member, SpecError, env, mounts, resources, sandbox, security};
+use super::{SpecError, env, mounts, resources, sandbox, security};
 use crate::context::Context;
+use crate::state::Member;
 use crate::volumes::VolumeManager;
 
 pub(crate) use mounts::{devices, status_of_mounts, termination_log};
@@ -118,7 +119,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::pod;
 
     /// The value is that of `printf 'web\nnginx:1' | sha256sum`.

@@ -13,7 +13,7 @@ use super::container::Setting;
 use super::expand::{Expander, VARIABLE_BYTES};
 use super::{SpecError, env_file};
 use crate::job::blocking;
-use crate::pods::is_static;
+use crate::state::is_static;
 
 /// How long a container waits for the first list of services.
 const SERVICES_WAIT: Duration = Duration::from_secs(2);

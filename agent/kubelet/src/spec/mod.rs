@@ -14,100 +14,18 @@ pub(crate) mod sandbox;
 pub(crate) mod security;
 pub(crate) mod sources;
 
-use std::borrow::Cow;
 use std::io;
 use std::path::PathBuf;
 
 use skiff_kube::Object;
-use skiff_kube::core::{Container, EphemeralContainer, ObjectReference, Pod};
+use skiff_kube::core::Pod;
 use skiff_kube::downward::DownwardError;
-use skiff_kube::pod::{is_sidecar, spec};
+use skiff_kube::pod::spec;
 
 pub(crate) use expand::expand_static;
 
 /// The seconds that a pod has to stop where it does not say.
 pub(crate) const DEFAULT_GRACE: i64 = 30;
-
-/// One of a pod's containers, of whatever kind.
-#[derive(Clone, Debug)]
-pub(crate) struct Member<'a> {
-    pub(crate) spec: Cow<'a, Container>,
-    pub(crate) role: Role,
-    /// The container whose processes an ephemeral one sees.
-    pub(crate) target: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    Init,
-    Sidecar,
-    Regular,
-    Ephemeral,
-}
-
-/// All containers of a pod: init containers and sidecars in their order, then regular, then ephemeral ones.
-pub(crate) fn members(pod: &Pod) -> Vec<Member<'_>> {
-    let spec = spec(pod);
-    let of = |spec, role| Member { spec: Cow::Borrowed(spec), role, target: None };
-    let init = spec
-        .init_containers
-        .iter()
-        .flatten()
-        .map(|c| of(c, if is_sidecar(c) { Role::Sidecar } else { Role::Init }));
-    let ephemeral = spec.ephemeral_containers.iter().flatten().map(Member::ephemeral);
-    init.chain(spec.containers.iter().map(|container| of(container, Role::Regular)))
-        .chain(ephemeral)
-        .collect()
-}
-
-impl Member<'_> {
-    fn ephemeral(container: &EphemeralContainer) -> Self {
-        let c = container.clone();
-        // The API refuses probes, hooks, ports and resources on it.
-        let spec = Container {
-            name: c.name,
-            image: c.image,
-            image_pull_policy: c.image_pull_policy,
-            command: c.command,
-            args: c.args,
-            working_dir: c.working_dir,
-            env: c.env,
-            env_from: c.env_from,
-            volume_mounts: c.volume_mounts,
-            volume_devices: c.volume_devices,
-            security_context: c.security_context,
-            termination_message_path: c.termination_message_path,
-            termination_message_policy: c.termination_message_policy,
-            stdin: c.stdin,
-            stdin_once: c.stdin_once,
-            tty: c.tty,
-            ..Container::default()
-        };
-        Member { spec: Cow::Owned(spec), role: Role::Ephemeral, target: c.target_container_name }
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        &self.spec.name
-    }
-
-    pub(crate) fn image(&self) -> &str {
-        self.spec.image.as_deref().unwrap_or_default()
-    }
-
-    pub(crate) fn is_init(&self) -> bool {
-        matches!(self.role, Role::Init | Role::Sidecar)
-    }
-
-    /// What its events refer to.
-    pub(crate) fn reference(&self, pod: &Pod) -> ObjectReference {
-        let list = match self.role {
-            Role::Init | Role::Sidecar => "initContainers",
-            Role::Regular => "containers",
-            Role::Ephemeral => "ephemeralContainers",
-        };
-        ObjectReference { field_path: Some(format!("spec.{list}{{{}}}", self.name())), ..pod.reference() }
-    }
-}
 
 /// A pod as upstream's messages name it.
 pub(crate) fn describe(pod: &Pod) -> String {

@@ -16,9 +16,10 @@ use tokio::time::timeout;
 use super::container::Setting;
 use super::env::Environment;
 use super::expand::Expander;
-use super::{Member, SpecError, hosts, is_host_network, sandbox};
+use super::{SpecError, hosts, is_host_network, sandbox};
 use crate::Config;
 use crate::job::blocking;
+use crate::state::Member;
 
 const ETC_HOSTS: &str = "/etc/hosts";
 const TERMINATION_LOG: &str = "/dev/termination-log";

@@ -10,11 +10,9 @@ use skiff_kube::core::{Container, Pod, ResourceRequirements};
 use skiff_kube::pod::{Qos, containers, limits, qos, requests, spec};
 use skiff_kube::{Quantity, ResourceList, quantity};
 
-use super::{Member, Role};
 use crate::Config;
 use crate::context::Context;
-use crate::eviction::is_critical;
-use crate::node::Machine;
+use crate::state::{Machine, Member, Role, is_critical};
 
 /// The period of CPU quotas, in microseconds.
 const CPU_PERIOD: i64 = 100_000;
@@ -182,7 +180,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::pod;
 
     fn container(requests: Value, limits: Value) -> Value {

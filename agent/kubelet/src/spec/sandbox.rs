@@ -10,10 +10,11 @@ use skiff_kube::pod::spec;
 use skiff_kube::{Api, Object};
 
 use super::{SpecError, dns, hosts, is_host_network, metadata, resources, security};
-use crate::admission::{host_ports, sysctl};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::logs;
+use crate::state::host_ports;
+use crate::sysctl;
 
 /// The labels by which the runtime's objects are known as a pod's.
 pub(super) fn identity(pod: &Pod) -> BTreeMap<String, String> {

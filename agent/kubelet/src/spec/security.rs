@@ -8,9 +8,9 @@ use skiff_kube::Object;
 use skiff_kube::core::{AppArmorProfile, Pod, PodSecurityContext, SELinuxOptions, SeccompProfile};
 use skiff_kube::pod::spec;
 
-use super::{Member, SpecError, describe, members};
+use super::{SpecError, describe};
 use crate::Config;
-use crate::node::Machine;
+use crate::state::{Machine, Member, members};
 
 /// What a container does not see, and cannot write, unless `procMount` is Unmasked.
 const MASKED: [&str; 12] = [

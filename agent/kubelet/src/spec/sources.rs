@@ -16,9 +16,8 @@ use skiff_kube::{Api, Backoff, Error, Object, ObjectKey};
 use skiff_volumes::Sources;
 use tokio::time::sleep;
 
-use super::Member;
 use crate::context::Context;
-use crate::pods::PodHandle;
+use crate::state::{Member, PodHandle};
 
 /// The node authorizer may learn of a pod a moment after the node: a 403 is tried again so often.
 const FORBIDDEN_RETRIES: usize = 6;

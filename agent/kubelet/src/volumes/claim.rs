@@ -9,7 +9,7 @@ use skiff_kube::{Api, Object, storage};
 use super::{History, users_of};
 use crate::context::Context;
 use crate::names::is_dns_subdomain;
-use crate::spec::members;
+use crate::state::members;
 
 /// Why a pod cannot use a claim, or not yet.
 #[derive(Debug, thiserror::Error)]

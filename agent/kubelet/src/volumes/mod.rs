@@ -22,7 +22,7 @@ pub(crate) use tear_down::Progress;
 use crate::context::Context;
 use crate::job::Job;
 use crate::names::is_dns_label;
-use crate::pods::PodHandle;
+use crate::state::PodHandle;
 use set_up::Operation;
 use tear_down::TearDown;
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 use crate::job::Job;
-use crate::pods::PodHandle;
+use crate::state::PodHandle;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// How long a volume can keep its Pod from being deleted. The tear-down goes on after that.

@@ -11,8 +11,8 @@ use skiff_volumes::{PodVolumes, TearDownError};
 use super::Worker;
 use crate::job::blocking;
 use crate::logs;
-use crate::pods::{KillCause, PodState, Stage};
 use crate::spec::container::{log_file, termination_log};
+use crate::state::{KillCause, PodState, Stage};
 use crate::volumes::Progress;
 
 /// The runs of a container that are kept: the newest, and the one for `lastState` and `logs --previous`.
@@ -51,7 +51,7 @@ impl Worker {
                 self.context.cri.remove_container(run.id()).await?;
             }
             // The name is the runtime's or an old status's; only one of the spec is known to be no path.
-            if crate::spec::members(pod).iter().any(|member| member.name() == run.name()) {
+            if crate::state::members(pod).iter().any(|member| member.name() == run.name()) {
                 let config = &self.context.config;
                 let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
                 let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));

@@ -6,27 +6,10 @@ use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::now;
 use skiff_kube::pod::spec;
 
-use super::view::ALL_RESTARTING;
-use crate::admission::ResizePending;
-use crate::spec::{Member, Role};
+use crate::state::{ALL_RESTARTING, Member, ResizePending, Role};
 
 /// A message names no more readiness gates than these.
 const MAX_NAMED_GATES: usize = 32;
-
-/// Whether the kubelet alone writes, and removes, conditions of a type.
-pub(crate) fn owns_condition(kind: &str) -> bool {
-    matches!(
-        kind,
-        "PodReadyToStartContainers"
-            | "Initialized"
-            | "Ready"
-            | "ContainersReady"
-            | "PodScheduled"
-            | "PodResizePending"
-            | "PodResizeInProgress"
-            | ALL_RESTARTING
-    )
-}
 
 /// What the conditions follow from, beside the containers' statuses.
 #[derive(Default)]
@@ -151,7 +134,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::object;
 
     #[test]

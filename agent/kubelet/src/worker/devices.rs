@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::{Blocked, Worker};
 use crate::context::Context;
 use crate::job::Job;
-use crate::pods::PodHandle;
+use crate::state::PodHandle;
 
 const MIN_RETRY: Duration = Duration::from_millis(250);
 const RETRY: Backoff = Backoff::new(MIN_RETRY, Duration::from_secs(30));

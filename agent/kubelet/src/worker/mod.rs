@@ -31,17 +31,15 @@ use skiff_kube::{Backoff, Object, jiff};
 use skiff_volumes::PodVolumes;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use conditions::owns_condition;
-
 use crate::admission::limits;
+use crate::blocked::{Blocked, Waiting};
 use crate::context::Context;
 use crate::images::Pulls;
 use crate::job::Job;
-use crate::pods::{Kill, KillCause, PodHandle, Running, Stage};
 use crate::prober::Prober;
 use crate::prober::action::HookError;
 use crate::spec::sources::PodSources;
-use crate::spec::{Member, members};
+use crate::state::{Kill, KillCause, Member, PodHandle, Running, Stage, members};
 use crate::volumes::VolumeManager;
 use view::View;
 
@@ -51,42 +49,6 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_s
 const MAX_SLEEP: Duration = Duration::from_secs(24 * 3600);
 /// A pod whose new image takes longer than this to pull is reported as not ready.
 const MAX_REPLACEMENT_HOLD: Duration = Duration::from_secs(2);
-
-/// Why a container does not start yet.
-#[derive(Debug, Default)]
-pub(crate) struct Blocked {
-    /// What its status is to say; `None` leaves it.
-    waiting: Option<Waiting>,
-    /// When to try again, if no event will say.
-    retry: Option<Duration>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Waiting {
-    reason: &'static str,
-    message: String,
-}
-
-impl Blocked {
-    pub(crate) fn waiting(reason: &'static str, message: impl Into<String>) -> Blocked {
-        Blocked { waiting: Some(Waiting { reason, message: message.into() }), retry: None }
-    }
-
-    pub(crate) fn retry_in(self, delay: Duration) -> Blocked {
-        Blocked { retry: Some(delay), ..self }
-    }
-}
-
-/// The runtime could not say whether it has an image.
-impl From<skiff_cri::Error> for Blocked {
-    fn from(error: skiff_cri::Error) -> Blocked {
-        let blocked = match error.is_unavailable() {
-            true => Blocked::default(),
-            false => Blocked::waiting("ImageInspectError", format!("Failed to inspect image: {error}")),
-        };
-        blocked.retry_in(Duration::from_secs(2))
-    }
-}
 
 /// Keeps an action that has failed from being repeated at every wake-up.
 struct Pace {

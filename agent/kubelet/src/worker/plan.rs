@@ -6,7 +6,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::pod::spec;
 
 use super::view::{Instance, View};
-use crate::spec::{Member, Role};
+use crate::state::{Member, Role};
 
 fn restart_policy<'a>(pod: &'a Pod, member: &'a Member<'_>) -> &'a str {
     match member.role {
@@ -106,7 +106,7 @@ pub(super) mod tests {
 
     use super::super::view::Sandbox;
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::pod;
 
     /// From words such as `a=0` (exited so), `b=run`, `c=up` (started too); `@old` is in an earlier sandbox.

@@ -13,7 +13,7 @@ use super::Worker;
 use super::view::Stop;
 use crate::job::blocking;
 use crate::spec::resources::{class, inherited_limits, limit, of_container, pod_limits, request};
-use crate::spec::{Member, Role};
+use crate::state::{Member, Role};
 
 const RESIZE_RETRY: Duration = Duration::from_secs(5);
 

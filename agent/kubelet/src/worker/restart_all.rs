@@ -4,7 +4,7 @@
 //! Upstream: `ShouldAllContainersRestart` and `getContainersToReset`.
 
 use super::view::{Stop, View};
-use crate::spec::{Member, Role};
+use crate::state::{Member, Role};
 
 const ACTION: &str = "RestartAllContainers";
 
@@ -52,7 +52,7 @@ mod tests {
     use super::super::plan::tests::view;
     use super::super::plan::{has_finished, to_start};
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::pod;
 
     #[test]

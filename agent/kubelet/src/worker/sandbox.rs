@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::{Pace, Worker};
 use crate::job::blocking;
-use crate::pods::{is_static, remember_static};
-use crate::spec::{Member, SpecError, is_host_network, sandbox};
+use crate::spec::{SpecError, is_host_network, sandbox};
+use crate::state::{Member, is_static, remember_static};
 use crate::volumes::History;
 
 impl Worker {

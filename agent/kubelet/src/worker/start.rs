@@ -20,7 +20,8 @@ use crate::logs;
 use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
 use crate::spec::large_environment::{self, Permit};
-use crate::spec::{Member, Role, SpecError, describe};
+use crate::spec::{SpecError, describe};
+use crate::state::{Member, Role};
 
 /// The first restart is at once, the second after this long; then the delay doubles.
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);

@@ -10,9 +10,9 @@ use skiff_kube::pod::{is_terminal, qos, requests, spec};
 use super::conditions::{self, Facts};
 use super::view::{Instance, LOST, SUPERSEDED, View};
 use super::{Waiting, Worker, plan, restart_all};
-use crate::pods::{KillCause, PodState, Stage};
 use crate::spec::container::status_of_mounts;
-use crate::spec::{Member, Role, is_host_network};
+use crate::spec::is_host_network;
+use crate::state::{KillCause, Member, PodState, Role, Stage};
 
 fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
     (!items.is_empty()).then_some(items)
@@ -248,7 +248,7 @@ mod tests {
     use super::super::plan::tests::view;
     use super::super::view::Stop;
     use super::*;
-    use crate::spec::members;
+    use crate::state::members;
     use crate::testing::pod;
 
     #[test]

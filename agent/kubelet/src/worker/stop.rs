@@ -15,9 +15,9 @@ use super::view::{Instance, Stop};
 use super::{RETRY, Worker, plan};
 use crate::context::Context;
 use crate::job::Job;
-use crate::pods::{PodState, Stage, is_static};
 use crate::prober::action::{self, Target};
-use crate::spec::{Member, Role, grace_period};
+use crate::spec::grace_period;
+use crate::state::{Member, PodState, Role, Stage, is_static};
 
 /// What a container has between SIGTERM and SIGKILL at least, whatever its hook took.
 const MIN_GRACE: i64 = 2;

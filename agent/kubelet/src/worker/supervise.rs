@@ -15,9 +15,9 @@ use super::{Waiting, Worker};
 use crate::job::blocking;
 use crate::prober::action::Target;
 use crate::prober::{Kind, Prober};
-use crate::spec::Member;
 use crate::spec::container::termination_log;
 use crate::spec::resources::inherited_limits;
+use crate::state::Member;
 
 /// The bytes of a termination message: of one container, and of all of a pod.
 const MAX_MESSAGE: usize = 4 << 10;

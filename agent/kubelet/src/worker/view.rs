@@ -11,14 +11,14 @@ use skiff_kube::meta::Time;
 
 use crate::prober::Health;
 use crate::spec::container::{HASH, hash};
-use crate::spec::{Member, Role, is_host_network};
+use crate::spec::is_host_network;
+use crate::state::{ALL_RESTARTING, Member, Role};
 
 /// The end of a container that the runtime has lost.
 pub(super) const LOST: (i32, &str, &str) =
     (137, "ContainerStatusUnknown", "The container could not be located when the pod was terminated");
 /// The reason in the status of a superseded run, and the pod's condition while some still run.
 pub(super) const SUPERSEDED: &str = "RestartingAllContainers";
-pub(super) const ALL_RESTARTING: &str = "AllContainersRestarting";
 const NANOS: i64 = 1_000_000_000;
 
 #[derive(Debug, Default)]

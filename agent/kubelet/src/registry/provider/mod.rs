@@ -23,7 +23,7 @@ use plugin::{Identity, Plugin, PluginError};
 const API_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pod that an image is pulled for.
-pub(super) struct Requester {
+pub(crate) struct Requester {
     namespace: String,
     pod: BoundObjectReference,
     /// A static pod has none.
@@ -31,7 +31,7 @@ pub(super) struct Requester {
 }
 
 impl Requester {
-    pub(super) fn of(pod: &Pod) -> Requester {
+    pub(crate) fn of(pod: &Pod) -> Requester {
         Requester {
             namespace: pod.namespace().to_owned(),
             pod: BoundObjectReference {
@@ -46,20 +46,20 @@ impl Requester {
 
     /// Its service account, as the records of pulls name it. Not by UID, so that a pod starts from a cached image
     /// without a server.
-    pub(super) fn record_entry(&self) -> Option<String> {
+    pub(crate) fn record_entry(&self) -> Option<String> {
         self.service_account.as_ref().map(|name| format!("system:serviceaccount:{}:{name}", self.namespace))
     }
 }
 
 /// Those of the node.
-pub(super) struct Providers {
+pub(crate) struct Providers {
     plugins: Vec<Plugin>,
     _check: Check,
 }
 
 impl Providers {
     /// A provider that is invalid is reported, and costs only its own images. Blocks.
-    pub(super) fn load(config: &Config) -> Providers {
+    pub(crate) fn load(config: &Config) -> Providers {
         let (mut plugins, mut problems) = (Vec::new(), Vec::new());
         match (&config.image_credential_provider_config, &config.image_credential_provider_bin_dir) {
             (Some(path), Some(bin_dir)) => {
@@ -77,7 +77,7 @@ impl Providers {
     }
 
     /// The credentials for a repository, in the order of the providers, and a message for each that has failed.
-    pub(super) async fn credentials(
+    pub(crate) async fn credentials(
         &self,
         client: &Arc<dyn Client>,
         requester: &Requester,

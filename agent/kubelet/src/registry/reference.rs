@@ -5,17 +5,17 @@ const MAX_NAME: usize = 255;
 const MAX_TAG: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Reference {
+pub(crate) struct Reference {
     /// With the registry: `docker.io/library/nginx`.
-    pub(super) repository: String,
+    pub(crate) repository: String,
     /// As it was written, with `:latest` where it has neither tag nor digest.
-    pub(super) tagged: String,
+    pub(crate) tagged: String,
     /// Whether the tag is `latest`, written or not.
-    pub(super) is_latest: bool,
+    pub(crate) is_latest: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ReferenceError {
+pub(crate) enum ReferenceError {
     #[error("invalid reference format")]
     Format,
     #[error("invalid reference format: repository name must be lowercase")]
@@ -23,7 +23,7 @@ pub(super) enum ReferenceError {
 }
 
 impl Reference {
-    pub(super) fn parse(text: &str) -> Result<Reference, ReferenceError> {
+    pub(crate) fn parse(text: &str) -> Result<Reference, ReferenceError> {
         let (named, digest) =
             text.split_once('@').map_or((text, None), |(named, digest)| (named, Some(digest)));
         let (name, tag) = match named.rsplit_once(':') {
@@ -62,7 +62,7 @@ impl Reference {
 }
 
 /// Docker Hub has several names.
-pub(super) fn canonical_registry(registry: &str) -> &str {
+pub(crate) fn canonical_registry(registry: &str) -> &str {
     if matches!(registry, "index.docker.io" | "registry-1.docker.io") { DOCKER_HUB } else { registry }
 }
 

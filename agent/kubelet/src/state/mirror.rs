@@ -10,17 +10,17 @@ use skiff_kube::meta::OwnerReference;
 const ANNOTATION: &str = "kubernetes.io/config.mirror";
 
 /// The UID of the static pod that a pod is the mirror of.
-pub(super) fn mirrored_uid(pod: &Pod) -> Option<&str> {
+pub(crate) fn mirrored_uid(pod: &Pod) -> Option<&str> {
     pod.annotation(ANNOTATION)
 }
 
 /// The mirror that a static pod has.
-pub(super) fn of(informer: &Informer<Pod>, pod: &Pod) -> Option<Arc<Pod>> {
+pub(crate) fn of(informer: &Informer<Pod>, pod: &Pod) -> Option<Arc<Pod>> {
     informer.get(&pod.key()).filter(|mirror| mirrored_uid(mirror) == Some(pod.uid()))
 }
 
 /// The mirror to create for a static pod.
-pub(super) fn new(pod: &Pod, node: &Node) -> Pod {
+pub(crate) fn new(pod: &Pod, node: &Node) -> Pod {
     let mut mirror = pod.clone();
     mirror.metadata.uid = None;
     mirror.metadata.annotations.get_or_insert_default().insert(ANNOTATION.to_owned(), pod.uid().to_owned());

@@ -17,29 +17,29 @@ use super::reference::canonical_registry;
 
 /// One way to log in.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Credential {
-    pub(super) auth: AuthConfig,
+pub(crate) struct Credential {
+    pub(crate) auth: AuthConfig,
     /// The UID of its Secret, or its service account; `None` for the node's own, which every pod may use.
-    pub(super) owner: Option<String>,
+    pub(crate) owner: Option<String>,
 }
 
 impl Credential {
     /// Stands for it without showing it.
-    pub(super) fn digest(&self) -> String {
+    pub(crate) fn digest(&self) -> String {
         let AuthConfig { username, password, identity_token, registry_token, .. } = &self.auth;
         sha256(&format!("{:?}", (username, password, identity_token, registry_token)))
     }
 }
 
-pub(super) fn sha256(text: &str) -> String {
+pub(crate) fn sha256(text: &str) -> String {
     format!("{:x}", Sha256::digest(text))
 }
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     username: String,
-    pub(super) password: String,
+    pub(crate) password: String,
     auth: String,
     identitytoken: String,
     registrytoken: String,
@@ -56,7 +56,7 @@ fn parse<T: for<'a> Deserialize<'a>>(json: &[u8]) -> Option<T> {
 }
 
 /// Those of a Secret for a repository; `None` where it is no Docker configuration.
-pub(super) fn of_secret(secret: &Secret, repository: &str) -> Option<Vec<Credential>> {
+pub(crate) fn of_secret(secret: &Secret, repository: &str) -> Option<Vec<Credential>> {
     let data = |key: &str| Some(secret.data.as_ref()?.get(key)?.0.as_slice());
     let entries = match secret.type_.as_deref()? {
         "kubernetes.io/dockerconfigjson" => parse::<DockerConfig>(data(".dockerconfigjson")?)?.auths,
@@ -67,7 +67,7 @@ pub(super) fn of_secret(secret: &Secret, repository: &str) -> Option<Vec<Credent
 }
 
 /// Those of the first Docker configuration that the node has. It blocks.
-pub(super) fn of_node(root_dir: &Path, repository: &str) -> Vec<Credential> {
+pub(crate) fn of_node(root_dir: &Path, repository: &str) -> Vec<Credential> {
     let home = std::env::var_os("HOME").map_or_else(|| PathBuf::from("/root"), PathBuf::from);
     let files = [root_dir.join("config.json"), home.join(".docker/config.json")];
     let config = files.iter().find_map(|file| parse::<DockerConfig>(&std::fs::read(file).ok()?));
@@ -75,7 +75,7 @@ pub(super) fn of_node(root_dir: &Path, repository: &str) -> Vec<Credential> {
 }
 
 /// The most specific first.
-pub(super) fn matching(
+pub(crate) fn matching(
     entries: BTreeMap<String, Entry>,
     repository: &str,
     owner: Option<&str>,
@@ -101,7 +101,7 @@ pub(super) fn matching(
 }
 
 /// How closely a key such as `https://*.example.com:5000/team` covers a repository; `None` if it does not.
-pub(super) fn specificity(key: &str, repository: &str) -> Option<(usize, bool)> {
+pub(crate) fn specificity(key: &str, repository: &str) -> Option<(usize, bool)> {
     let key = key.split_once("://").map_or(key, |(_, rest)| rest);
     let (host, path) = key.split_once('/').unwrap_or((key, ""));
     let path = ["v1/", "v2/"].iter().find_map(|version| path.strip_prefix(version)).unwrap_or(path);

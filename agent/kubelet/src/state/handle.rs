@@ -8,8 +8,6 @@ use skiff_kube::core::{Pod, PodStatus};
 use skiff_kube::{Object, ObjectKey};
 use tokio::sync::Notify;
 
-use crate::admission::ResizePending;
-
 /// One pod, by its UID.
 pub(crate) struct PodHandle {
     pub(crate) uid: String,
@@ -22,7 +20,7 @@ pub(crate) struct PodHandle {
 #[derive(Clone)]
 pub(crate) struct PodState {
     /// The pod as its source has it.
-    pub(super) source: Arc<Pod>,
+    pub(crate) source: Arc<Pod>,
     /// The pod to run: the same, but with the resources that are allocated to it.
     pub(crate) pod: Arc<Pod>,
     /// Why the resources of the source are not allocated.
@@ -40,6 +38,14 @@ pub(crate) struct PodState {
     pub(crate) observed: bool,
     pub(crate) stage: Stage,
     pub(crate) running: Vec<Running>,
+}
+
+/// Why a resize waits: the condition PodResizePending.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ResizePending {
+    /// `Deferred` or `Infeasible`.
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
 }
 
 /// How far a pod has ended.
@@ -102,7 +108,7 @@ impl PodState {
 }
 
 impl PodHandle {
-    pub(super) fn new(pod: Arc<Pod>, status: Option<PodStatus>) -> PodHandle {
+    pub(crate) fn new(pod: Arc<Pod>, status: Option<PodStatus>) -> PodHandle {
         let (uid, key) = (pod.uid().to_owned(), pod.key());
         let state = PodState {
             source: pod.clone(),
@@ -147,8 +153,8 @@ impl PodHandle {
             return None;
         }
         // Every scrape asks for all pods, so only those are copied whose status the API server lacks.
-        let newer = status
-            .filter(|status| Some(&super::status_manager::merge(&source, status)) != source.status.as_ref());
+        let newer =
+            status.filter(|status| Some(&super::status::merge(&source, status)) != source.status.as_ref());
         let Some(status) = newer else { return Some(source) };
         let (metadata, spec) = (source.metadata.clone(), source.spec.clone());
         Some(Arc::new(Pod { metadata, spec, status: Some(PodStatus::clone(&status)) }))

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use super::config::{CacheType, GoDuration, Spec};
-use crate::images::credentials::Entry;
+use crate::registry::credentials::Entry;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RESPONSE: u64 = 1 << 20;

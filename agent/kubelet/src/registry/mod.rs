@@ -1,0 +1,5 @@
+//! Image references, and the credentials for their registries. Upstream: `pkg/credentialprovider`.
+
+pub(crate) mod credentials;
+pub(crate) mod provider;
+pub(crate) mod reference;
