@@ -258,6 +258,11 @@ impl Error {
         self.0.code
     }
 
+    /// Whether the object or the resource does not exist.
+    pub fn is_not_found(&self) -> bool {
+        self.0.code == 404
+    }
+
     /// Its reason: `NotFound`, `Conflict`, ...
     pub fn reason(&self) -> &'static str {
         self.0.reason

@@ -155,14 +155,14 @@ impl Getter {
         let target = Target::new(&self.0, "", name);
         match listers.get_shared(&target, true).await {
             // This server may lag behind the one that created it.
-            Err(error) if error.code() == 404 => listers.get_shared(&target, false).await,
+            Err(error) if error.is_not_found() => listers.get_shared(&target, false).await,
             found => found,
         }
     }
 
     pub(super) async fn find(&self, listers: &dyn Listers, name: &str) -> Result<Option<Arc<Stored>>> {
         match self.get(listers, name).await {
-            Err(error) if error.code() == 404 => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             found => found.map(Some),
         }
     }

@@ -81,7 +81,7 @@ impl Classes {
         let class = match name.as_str() {
             "" => Value::Null,
             name => match listers.get(&Target::new(&self.runtimes, "", name), false).await {
-                Err(error) if error.code() == 404 => {
+                Err(error) if error.is_not_found() => {
                     return refuse(format!("pod rejected: RuntimeClass {name:?} not found"));
                 }
                 found => found?.value()?,

@@ -49,7 +49,7 @@ impl Priority {
     async fn class(&self, listers: &dyn Listers, name: &str) -> Result<Option<PriorityClass>> {
         if !name.is_empty() {
             return match listers.get_shared(&Target::new(&self.classes, "", name), false).await {
-                Err(error) if error.code() == 404 => Ok(None),
+                Err(error) if error.is_not_found() => Ok(None),
                 found => found.and_then(|found| project(&found)).map(Some),
             };
         }

@@ -64,7 +64,7 @@ impl ServiceAccount {
 
     async fn account(&self, listers: &dyn Listers, pod: &Target, name: &str, stale: bool) -> Result<Account> {
         match listers.get_shared(&Target::new(&self.accounts, &pod.namespace, name), stale).await {
-            Err(error) if error.code() == 404 => {
+            Err(error) if error.is_not_found() => {
                 let namespace = &pod.namespace;
                 let why = format!(
                     "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"

@@ -264,7 +264,7 @@ impl Authenticator {
                 let user = token.and_then(|token| token.authenticate(secret, object::now()));
                 Ok(user.map(|(name, groups)| User::known(&name, groups)))
             }
-            Err(error) if error.code() == 404 => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }

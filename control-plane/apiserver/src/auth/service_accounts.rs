@@ -121,7 +121,7 @@ async fn require(
             Ok(found) if serde_json::from_slice(found.json()).is_ok_and(|found| fits(&found)) => {
                 return Ok(found);
             }
-            Err(error) if error.code() != 404 => return Err(error.into()),
+            Err(error) if !error.is_not_found() => return Err(error.into()),
             _ => {}
         }
     }

@@ -228,7 +228,7 @@ impl ApiServer {
     async fn read_object<T: DeserializeOwned>(&self, target: &Target) -> Result<Option<T>> {
         match self.engine.get(target, false).await {
             Ok(stored) => serde_json::from_slice(stored.json()).map(Some).map_err(Error::internal),
-            Err(error) if error.code() == 404 => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -61,7 +61,7 @@ impl ApiServer {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let target = self.target(group, plural, namespace, &name)?;
         match self.engine.get(&target, false).await {
-            Err(error) if error.code() == 404 => {}
+            Err(error) if error.is_not_found() => {}
             found => return found.map(|_| false),
         }
         match self.engine.create(&RequestContext::server(), &target.resource, namespace, object).await {

@@ -167,7 +167,7 @@ impl ApiServer {
             let name = object::text(schema, "metadata.name");
             match self.update_dangling_condition(name, levels.clone()).await {
                 // A deleted FlowSchema needs no condition.
-                Err(error) if error.code() != 404 => {
+                Err(error) if !error.is_not_found() => {
                     tracing::warn!(%error, name, "failed to update the FlowSchema's Dangling condition");
                     all_written = false;
                 }

@@ -119,7 +119,7 @@ impl ApiServer {
                         if let (Some(deleted), None) = (&change.before, &change.after)
                             && key(deleted).is_some()
                             && let Err(error) = self.remove_secret_reference(deleted).await
-                            && error.code() != 404
+                            && !error.is_not_found()
                         {
                             tracing::warn!(%error, "failed to remove a deleted Secret from its ServiceAccount");
                         }
@@ -150,7 +150,7 @@ impl ApiServer {
             return Ok(());
         }
         let account = match self.engine.get(&self.account_of(&stored, &secret)?, false).await {
-            Err(error) if error.code() == 404 => None,
+            Err(error) if error.is_not_found() => None,
             account => Some(account?.value()?).filter(|account| secret.belongs_to(account)),
         };
         let version = stored.revision.to_string();

@@ -31,7 +31,7 @@ impl Engine {
             names.chain(unreadable).map(|(namespace, name)| Target::new(resource, namespace, name)).collect();
         for target in &targets {
             match self.delete_any(ctx, target, options).await {
-                Err(error) if error.code() != 404 => return Err(error),
+                Err(error) if !error.is_not_found() => return Err(error),
                 _ => {}
             }
         }

@@ -198,7 +198,7 @@ impl ApiServer {
         if token.pod.is_some() && !node.is_empty() {
             // A pod may name a node that is not registered; its token then has the name alone.
             let uid = match self.engine.get(&self.target("", "nodes", "", node)?, true).await {
-                Err(error) if error.code() == 404 => String::new(),
+                Err(error) if error.is_not_found() => String::new(),
                 node => uid(&node?.value()?),
             };
             token.node = Some(Bound { name: node.to_owned(), uid });

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::limits::Meter;
 
-use super::typed::{Decoder, Step, is_always_written, is_written_as_is};
+use super::typed::{Decoder, FieldProblem, Step, is_always_written, is_written_as_is};
 use super::{DecodeError, Document, FieldValidation, outcome};
 use crate::Schema;
 use crate::types::{Object, Scalar, Type};
@@ -148,7 +148,7 @@ impl<'s> Decoder<'s> {
 
     /// Records that the caller drops an unknown field.
     fn drop_unknown(&mut self, name: &str) {
-        self.problem("unknown", name);
+        self.problem(FieldProblem::Unknown, name);
         self.has_changed = true;
     }
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::limits::Meter;
 use skiff_apimachinery::yaml::{self, YamlError};
-use typed::Decoder;
+use typed::{Decoder, FieldProblem};
 
 /// What is done about fields that are unknown or there twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,8 +141,9 @@ fn outcome(
     let mut problems = decoder.problems;
     if schema.object().is_some_and(|object| !object.typed) {
         // Upstream prunes custom resources after it parsed them.
-        problems.sort_by_key(|problem| problem.starts_with("unknown").then(|| problem.clone()));
+        problems.sort_by_key(|(cause, text)| (*cause == FieldProblem::Unknown).then(|| text.clone()));
     }
+    let mut problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
     problems.splice(0..0, duplicates);
     match mode {
         FieldValidation::Ignore => Ok(Vec::new()),

@@ -24,6 +24,13 @@ pub(super) enum Step<'s> {
     Index(usize),
 }
 
+/// What strict decoding refuses in a field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FieldProblem {
+    Unknown,
+    Duplicate,
+}
+
 #[derive(Default)]
 pub(super) struct Decoder<'s> {
     path: Vec<Step<'s>>,
@@ -33,7 +40,7 @@ pub(super) struct Decoder<'s> {
     /// How many zero values may still be filled in.
     room: usize,
     /// Unknown and duplicate fields, in the order of the text.
-    pub(super) problems: Vec<String>,
+    pub(super) problems: Vec<(FieldProblem, String)>,
     /// The first value that does not fit its type.
     pub(super) error: Option<String>,
     /// Whether normalizing in place has changed more than the order of fields.
@@ -111,7 +118,7 @@ impl<'s> Decoder<'s> {
         let mut map = Map::with_capacity(fields.len());
         for (name, node) in fields {
             if map.contains_key(&name) {
-                self.problem("duplicate", &name);
+                self.problem(FieldProblem::Duplicate, &name);
             }
             let value = self.at(Step::Key(name.clone()), |at| at.item(node, ty));
             map.insert(name, value);
@@ -145,11 +152,11 @@ impl<'s> Decoder<'s> {
         let mut members: Vec<Member> = Vec::with_capacity(fields.len().min(object.fields.len()));
         for (name, node) in fields {
             let Some(at) = object.position(&name) else {
-                self.problem("unknown", &name);
+                self.problem(FieldProblem::Unknown, &name);
                 continue;
             };
             if let Some(earlier) = members.iter().position(|member| member.0 == at) {
-                self.problem("duplicate", &name);
+                self.problem(FieldProblem::Duplicate, &name);
                 members.swap_remove(earlier);
             }
             let field = &object.fields[at];
@@ -190,13 +197,13 @@ impl<'s> Decoder<'s> {
         for (name, node) in fields {
             let field = object.field(&name);
             if map.contains_key(&name) {
-                self.problem("duplicate", &name);
+                self.problem(FieldProblem::Duplicate, &name);
             }
             let value = match field {
                 Some(field) => self.at(Step::Field(object, field), |at| at.value(node, &field.ty)),
                 None if object.open => self.at(Step::Key(name.clone()), |at| at.any(node)),
                 None => {
-                    self.problem("unknown", &name);
+                    self.problem(FieldProblem::Unknown, &name);
                     continue;
                 }
             };
@@ -224,7 +231,7 @@ impl<'s> Decoder<'s> {
     }
 
     /// Notes an unknown or duplicate field.
-    pub(super) fn problem(&mut self, what: &str, name: &str) {
+    pub(super) fn problem(&mut self, cause: FieldProblem, name: &str) {
         self.met += 1;
         if self.problems.len() >= limits::CAUSES || self.met > 10 * limits::CAUSES {
             return;
@@ -237,9 +244,13 @@ impl<'s> Decoder<'s> {
             }
         }
         let path = quoted(format_args!("{path}.{name}"));
+        let what = match cause {
+            FieldProblem::Unknown => "unknown",
+            FieldProblem::Duplicate => "duplicate",
+        };
         let problem = format!("{what} field {:?}", path.trim_start_matches('.'));
         if self.told.insert(problem.clone()) {
-            self.problems.push(problem);
+            self.problems.push((cause, problem));
         }
     }
 

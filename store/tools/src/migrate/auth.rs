@@ -1,5 +1,6 @@
 //! Copies users and roles to a running etcd.
 
+use skiff_store::ApiError;
 use skiff_store::mvcc::ExportView;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::skiff::v1::{StoredRole, StoredUser};
@@ -7,7 +8,7 @@ use skiff_store_client::services::auth_client::AuthClient;
 use tonic::Status;
 
 use super::Error;
-use super::client::Client;
+use super::client::{Client, is_error};
 
 /// Refuses users with passwords: etcd's API takes no password hashes.
 pub(super) fn check_importable(chronicle: &ExportView) -> Result<(), Error> {
@@ -62,7 +63,11 @@ async fn add_user(client: &Client, user: &StoredUser) -> Result<(), Error> {
 /// Ignores "already exists": an earlier attempt may have got this far.
 pub(super) fn ignore_exists<T>(result: Result<T, Status>) -> Result<(), Error> {
     match result {
-        Err(status) if !status.message().contains("already exist") => Err(Error::Etcd(status)),
+        Err(status)
+            if !is_error(&status, ApiError::UserExists) && !is_error(&status, ApiError::RoleExists) =>
+        {
+            Err(Error::Etcd(status))
+        }
         _ => Ok(()),
     }
 }

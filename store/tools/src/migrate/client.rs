@@ -10,6 +10,7 @@ use axum::Router;
 use parking_lot::Mutex;
 use skiff_sql::endpoint::EtcdEndpoint;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_store::{ApiError, NodeError};
 use skiff_store_client::pass_through;
 use skiff_store_client::services::auth_client::AuthClient;
 use skiff_store_client::services::kv_client::KvClient;
@@ -128,7 +129,7 @@ impl Client {
         match status.code() {
             Code::Unauthenticated => self.authenticate().await.is_ok(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,
-            Code::ResourceExhausted => status.message().contains("too many requests"),
+            Code::ResourceExhausted => status.message().contains(NodeError::TooManyRequests.text()),
             _ => false,
         }
     }
@@ -231,4 +232,9 @@ impl Client {
         }
         Ok(file.flush().await.map_err(failed)?)
     }
+}
+
+/// etcd's protocol identifies an error by its message, as in `rpctypes.Error`.
+pub(super) fn is_error(status: &Status, error: ApiError) -> bool {
+    status.message().contains(error.text())
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
+use skiff_store::ApiError;
 use skiff_store::mvcc::ExportView;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store_client::services::kv_client::KvClient;
@@ -16,7 +17,7 @@ use skiff_store_client::services::lease_client::LeaseClient;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-use super::client::Client;
+use super::client::{Client, is_error};
 use super::keepalive::keep_alive;
 use super::replay::{Change, FILLER, Step, steps};
 use super::replica::EtcdReplica;
@@ -108,7 +109,7 @@ impl EtcdTarget {
         match self.client.retry(call).await {
             Ok(granted) => Ok((granted.ttl, false)),
             // Granted by an earlier attempt.
-            Err(status) if status.message().contains("lease already exists") => {
+            Err(status) if is_error(&status, ApiError::LeaseExists) => {
                 Ok((self.client.lease_ttl(id).await?.unwrap_or(ttl), true))
             }
             Err(status) => Err(Error::Etcd(status)),
@@ -289,7 +290,7 @@ impl EtcdTarget {
                 KvClient::new(service).compact(request).await
             };
             match self.client.retry(call).await {
-                Err(status) if !status.message().contains("has been compacted") => {
+                Err(status) if !is_error(&status, ApiError::Compacted) => {
                     return Err(Error::Etcd(status));
                 }
                 _ => self.compacted = compacted,

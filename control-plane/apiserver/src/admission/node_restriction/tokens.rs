@@ -134,7 +134,7 @@ async fn find(
     name: &str,
 ) -> Result<Option<Stored>> {
     match listers.get(&Target::builtin(registry, group, plural, namespace, name)?, true).await {
-        Err(error) if error.code() == 404 => Ok(None),
+        Err(error) if error.is_not_found() => Ok(None),
         found => found.map(Some),
     }
 }

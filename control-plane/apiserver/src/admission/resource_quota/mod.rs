@@ -186,7 +186,7 @@ fn spend(quota: &Value, wanted: &Usage) -> Result<Usage, String> {
 /// A concurrently deleted quota limits nothing.
 fn unless_gone<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
-        Err(error) if error.code() == 404 => Ok(None),
+        Err(error) if error.is_not_found() => Ok(None),
         outcome => outcome.map(Some),
     }
 }

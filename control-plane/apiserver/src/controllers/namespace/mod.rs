@@ -135,7 +135,7 @@ impl ApiServer {
     async fn reconcile_namespace(&self, name: &str) -> Result<bool> {
         let namespace = self.target("", "namespaces", "", name)?;
         let found = match self.engine.get(&namespace, false).await {
-            Err(error) if error.code() == 404 => return Ok(true),
+            Err(error) if error.is_not_found() => return Ok(true),
             found => found?.value()?,
         };
         let done = match object::at(&found, "metadata.deletionTimestamp") {
@@ -269,7 +269,7 @@ impl ApiServer {
                 DeleteOptions { propagation: Some(Propagation::Background), uid, ..DeleteOptions::default() };
             let target = Target::new(resource, namespace, name);
             match self.engine.delete_any(&RequestContext::server(), &target, &options).await {
-                Err(error) if error.code() != 404 => return Err(error),
+                Err(error) if !error.is_not_found() => return Err(error),
                 _ => {}
             }
         }

@@ -190,7 +190,7 @@ impl Transaction<'_> {
         let IPAddress { metadata, spec: IPAddressSpec { parent_ref } } =
             match self.engine.get(&target, false).await {
                 Ok(held) => serde_json::from_value(held.value()?).map_err(Error::internal)?,
-                Err(error) if error.code() == 404 => return Ok(true),
+                Err(error) if error.is_not_found() => return Ok(true),
                 Err(error) => return Err(error),
             };
         let created = metadata.creation_timestamp.map_or(0, |time| time.0.as_second());
@@ -202,7 +202,7 @@ impl Transaction<'_> {
             Target::new(&self.service.resource, &parent_ref.namespace.unwrap_or_default(), &parent_ref.name);
         match self.engine.get(&parent, false).await {
             Ok(_) => return Ok(false),
-            Err(error) if error.code() != 404 => return Err(error),
+            Err(error) if !error.is_not_found() => return Err(error),
             Err(_) => {}
         }
         // Conditional on the UID that was read, so that a rival's new IPAddress stays.

@@ -213,7 +213,7 @@ impl Engine {
 
     async fn delete_if_present(&self, target: &Target, options: &DeleteOptions) -> Result<()> {
         match Box::pin(self.delete(&RequestContext::server(), target, options)).await {
-            Err(error) if error.code() != 404 => Err(error),
+            Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
     }

@@ -279,7 +279,7 @@ impl ApiServer {
             endpoints.iter().filter_map(|ReadyEndpoint { address, pod, .. }| Some((address, pod.as_ref()?)));
         for (address, name) in of_pods.take(MAX_CANDIDATES).collect::<Vec<_>>() {
             let pod = match self.pod(namespace, name).await {
-                Err(error) if error.code() == 404 => continue,
+                Err(error) if error.is_not_found() => continue,
                 found => found?,
             };
             if let Some(node) = pod.node().filter(|_| pod.ips().any(|ip| ip == address.ip())) {
