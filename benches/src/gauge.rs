@@ -60,7 +60,7 @@ pub(crate) fn memory(pid: u32) -> Result<(u64, u64), String> {
     both.ok_or_else(|| format!("/proc/{pid}/status has no memory statistics"))
 }
 
-/// Lets the peak of a process's memory begin anew.
+/// Lets the peak of a process's memory begin again.
 ///
 /// # Errors
 /// A sentence with the file.
@@ -69,10 +69,10 @@ pub(crate) fn forget_peak(pid: u32) -> Result<(), String> {
     std::fs::write(&path, "5").map_err(|e| format!("{path}: {e}"))
 }
 
-/// Bytes that the files below a folder take on the disk. What goes while it is looked at counts for nothing.
+/// Bytes that the files below a directory take on the disk. What goes while it is looked at counts for nothing.
 ///
 /// # Errors
-/// A sentence with the folder, where that itself cannot be read.
+/// A sentence with the directory, where that itself cannot be read.
 pub(crate) fn disk(dir: &Path) -> Result<u64, String> {
     /// What `stat` counts in.
     const BLOCK: u64 = 512;

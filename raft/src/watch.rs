@@ -18,21 +18,21 @@ pub use tokio::sync::watch::error::RecvError;
 pub struct Sender<T> {
     inner: watch::Sender<T>,
     // Last, so that it rings when the other one is gone.
-    bell: Bell,
+    notify: NotifyOnDrop,
 }
 
 /// Sees the newest value.
 #[derive(Debug)]
 pub struct Receiver<T> {
     inner: watch::Receiver<T>,
-    bell: Arc<Notify>,
+    notify: Arc<Notify>,
 }
 
 /// Wakes everybody when it is dropped, too.
 #[derive(Clone, Debug, Default)]
-struct Bell(Arc<Notify>);
+struct NotifyOnDrop(Arc<Notify>);
 
-impl Drop for Bell {
+impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
         self.0.notify_waiters();
     }
@@ -40,26 +40,26 @@ impl Drop for Bell {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), bell: self.bell.clone() }
+        Self { inner: self.inner.clone(), notify: self.notify.clone() }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone(), bell: self.bell.clone() }
+        Self { inner: self.inner.clone(), notify: self.notify.clone() }
     }
 }
 
 impl<T> Sender<T> {
     /// A channel that nobody listens to yet.
     pub fn new(first: T) -> Self {
-        Self { inner: watch::Sender::new(first), bell: Bell::default() }
+        Self { inner: watch::Sender::new(first), notify: NotifyOnDrop::default() }
     }
 
     /// Replaces the value, whether somebody listens or not.
     pub fn send_replace(&self, value: T) -> T {
         let before = self.inner.send_replace(value);
-        self.bell.0.notify_waiters();
+        self.notify.0.notify_waiters();
         before
     }
 
@@ -67,7 +67,7 @@ impl<T> Sender<T> {
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool {
         let modified = self.inner.send_if_modified(modify);
         if modified {
-            self.bell.0.notify_waiters();
+            self.notify.0.notify_waiters();
         }
         modified
     }
@@ -79,7 +79,7 @@ impl<T> Sender<T> {
 
     /// A receiver that has seen the value of now.
     pub fn subscribe(&self) -> Receiver<T> {
-        Receiver { inner: self.inner.subscribe(), bell: self.bell.0.clone() }
+        Receiver { inner: self.inner.subscribe(), notify: self.notify.0.clone() }
     }
 
     /// One of tokio's, for whoever does not care about the order.
@@ -95,7 +95,7 @@ impl<T> Receiver<T> {
     /// There will be none: all senders are gone.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            let mut rings = pin!(self.bell.notified());
+            let mut rings = pin!(self.notify.notified());
             rings.as_mut().enable();
             if !matches!(self.inner.has_changed(), Ok(false)) {
                 // Changed or closed: it does not wait.
@@ -155,7 +155,7 @@ impl Watch for Ordered {
 impl<T: OptionalSend + openraft::OptionalSync> WatchSender<Ordered, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.inner.send(value).map_err(|error| SendError(error.0))?;
-        self.bell.0.notify_waiters();
+        self.notify.0.notify_waiters();
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use super::member;
 use crate::cli::Settings;
 use crate::config::Config as EtcdConfig;
 use crate::datastore::fill_database;
-use crate::util::restore::{self, Unmade};
+use crate::util::restore::{self, RestoreError};
 
 /// The value of `--bump-revision` that leaves the amount to the reset.
 const AUTOMATIC_BUMP: i64 = -1;
@@ -66,8 +66,8 @@ pub(super) fn member_builder(config: EtcdConfig, bump: Option<i64>) -> impl rese
         source.fill(dir).and_then(|()| finish(dir))
     }) {
         Ok(restored) => Ok(restored.revision),
-        Err(Unmade::Contents(error)) => Err(source.explain(&error)),
-        Err(Unmade::Place(problem)) => Err(problem),
+        Err(RestoreError::Contents(error)) => Err(source.explain(&error)),
+        Err(RestoreError::Place(problem)) => Err(problem),
     }
 }
 

@@ -48,7 +48,7 @@ impl MemberArgs {
 }
 
 /// [`CreateError`], with the directory's error as a message.
-pub(crate) enum Unmade {
+pub(crate) enum RestoreError {
     Contents(skiff_store::Error),
     Place(String),
 }
@@ -58,9 +58,9 @@ pub(crate) fn make(
     config: &Config,
     bump_revision: Option<i64>,
     unpack: impl FnOnce(&Path) -> skiff_store::Result<()>,
-) -> Result<Restored, Unmade> {
+) -> Result<Restored, RestoreError> {
     create_data_dir(&node_config(config), bump_revision, unpack).map_err(|error| match error {
-        CreateError::Contents(error) => Unmade::Contents(error),
-        CreateError::Directory(error) => Unmade::Place(error.to_string()),
+        CreateError::Contents(error) => RestoreError::Contents(error),
+        CreateError::Directory(error) => RestoreError::Place(error.to_string()),
     })
 }

@@ -13,7 +13,7 @@
 //! * [`etcd_snapshot`]: snapshots of any store, in etcd's own form, read and written.
 //! * [`native_snapshot`]: snapshots as the engine's own files, which is faster.
 //! * [`failpoint`]: where a debug build can be made to fail.
-//! * [`scratch`]: files and folders for a while.
+//! * [`scratch`]: files and directories for a while.
 //! * [`local`]: a store without consensus, for tests and as a model.
 //! * `conformance` (with the feature of that name): what every store must do.
 //!

@@ -20,12 +20,12 @@ pub enum Error {
     /// `--cgroup-root` is no cgroup path.
     #[error("invalid cgroup root {0:?}: want an absolute path of letters, digits, '-', '_' and '.'")]
     InvalidRoot(String),
-    /// A file or folder of a cgroup could not be used.
+    /// A file or directory of a cgroup could not be used.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
         /// What was tried.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The kernel's answer.
         source: io::Error,

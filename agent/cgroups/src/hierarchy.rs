@@ -90,12 +90,12 @@ impl Layout {
         self.memory.join(path)
     }
 
-    /// The folder for a controller that may be missing.
+    /// The directory for a controller that may be missing.
     pub(crate) fn optional_dir(&self, controller: &str, path: &Path) -> Option<PathBuf> {
         Some(find(&self.hierarchies, controller)?.join(path))
     }
 
-    /// The folders in all hierarchies, managed or not.
+    /// The directories in all hierarchies, managed or not.
     pub(crate) fn all_dirs(&self, path: &Path) -> impl Iterator<Item = PathBuf> {
         self.hierarchies.iter().map(move |hierarchy| hierarchy.mount_point.join(path))
     }

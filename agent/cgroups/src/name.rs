@@ -42,7 +42,7 @@ impl CgroupName {
         self.child(&part)
     }
 
-    /// The UID for which [`Self::pod`] gives the folder `child`.
+    /// The UID for which [`Self::pod`] gives the directory `child`.
     pub(crate) fn pod_uid(&self, child: &str, driver: Driver) -> Option<String> {
         let part = match driver {
             Driver::Cgroupfs => child.to_owned(),
@@ -58,7 +58,7 @@ impl CgroupName {
         String::from_utf8(uid).ok().filter(|uid| self.pod(uid).path(driver).ends_with(child))
     }
 
-    /// The folder, relative to a hierarchy's mount point.
+    /// The directory, relative to a hierarchy's mount point.
     pub(crate) fn path(&self, driver: Driver) -> PathBuf {
         match driver {
             Driver::Cgroupfs => self.0.iter().collect(),

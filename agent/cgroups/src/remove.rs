@@ -13,7 +13,7 @@ use crate::{Error, files};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Removes `roots`, one cgroup's folders in the hierarchies, with all below them.
+/// Removes `roots`, one cgroup's directories in the hierarchies, with all below them.
 pub(crate) fn kill_and_remove(roots: &[PathBuf]) -> Result<(), Error> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

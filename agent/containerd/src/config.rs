@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// containerd's state folder, unless [`Config::state_dir`] names another.
+/// containerd's state directory, unless [`Config::state_dir`] names another.
 pub(crate) const STATE_DIR: &str = "/run/skiff/containerd";
 pub(crate) const PRIVATE_REGISTRY: &str = "/etc/skiff/registries.yaml";
 
@@ -14,7 +14,7 @@ pub struct Config {
     pub agent_dir: PathBuf,
     /// For the socket and what does not survive a reboot.
     pub state_dir: PathBuf,
-    /// `--snapshotter`. By default overlayfs, or native where the data folder cannot carry overlayfs.
+    /// `--snapshotter`. By default overlayfs, or native where the data directory cannot carry overlayfs.
     pub snapshotter: Option<String>,
     /// `--default-runtime`. By default runc, or crun where there is no runc.
     pub default_runtime: Option<String>,
@@ -88,7 +88,7 @@ impl Config {
         self.agent_dir.join("etc/crictl.yaml")
     }
 
-    /// The folder of image archives and lists.
+    /// The directory of image archives and lists.
     pub fn images_dir(&self) -> PathBuf {
         self.agent_dir.join("images")
     }

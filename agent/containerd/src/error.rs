@@ -29,7 +29,7 @@ pub enum Error {
     /// overlayfs cannot be mounted.
     #[error("overlayfs cannot be mounted in {}: {source}; choose another --data-dir, or --snapshotter=native", dir.display())]
     Overlayfs {
-        /// containerd's data folder.
+        /// containerd's data directory.
         dir: PathBuf,
         /// What the kernel said.
         source: io::Error,
@@ -42,7 +42,7 @@ pub enum Error {
         /// What is wrong with it.
         source: RegistriesError,
     },
-    /// Another process manages a containerd with this state folder.
+    /// Another process manages a containerd with this state directory.
     #[error("another skiff on this machine runs containerd in {}: stop it, or give this server --disable-agent", .0.display())]
     InUse(PathBuf),
     /// containerd exited before CRI answered.

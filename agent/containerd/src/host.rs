@@ -88,7 +88,7 @@ fn snapshotter(config: &Config, asked: Option<&str>) -> Result<String, Error> {
     }
 }
 
-/// Mounts an overlay with two lower layers in a scratch folder.
+/// Mounts an overlay with two lower layers in a scratch directory.
 fn try_overlayfs(dir: &Path) -> Result<(), Errno> {
     let merged = dir.join("merged");
     let clean_up = || {

@@ -188,7 +188,7 @@ fn pid_file(config: &Config) -> PathBuf {
     config.state_dir.join("containerd.pid")
 }
 
-/// Claims the state folder for this process, while the file is held. Blocks.
+/// Claims the state directory for this process, while the file is held. Blocks.
 pub(crate) fn lock(config: &Config) -> Result<File, Error> {
     let path = config.state_dir.join("skiff.lock");
     let file = File::create(&path).map_err(Error::io("create", &path))?;

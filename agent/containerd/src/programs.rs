@@ -21,7 +21,7 @@ const SYSTEM_DIRS: [&str; 8] = [
     "/opt/kwasm/bin",
 ];
 const CNI_DIRS: [&str; 3] = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
-/// All in one folder: iproute2 has a `bridge` too.
+/// All in one directory: iproute2 has a `bridge` too.
 const CNI_PLUGINS: [&str; 3] = ["bridge", "host-local", "loopback"];
 /// Handler, runtime type and program of the runtimes that are offered where they are installed.
 const RUNTIMES: [(&str, &str, &str); 13] = [
@@ -178,7 +178,7 @@ impl Programs {
                 })?
             }
         };
-        // A folder with a colon in its name cannot be on a PATH.
+        // A directory with a colon in its name cannot be on a PATH.
         dirs.retain(|dir| dir.is_dir() && env::join_paths([dir]).is_ok());
         let path = env::join_paths(dirs).unwrap_or_default();
         Ok(Programs { containerd, ctr, runtimes, default_runtime, cni_bin_dir, path })

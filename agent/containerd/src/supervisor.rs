@@ -81,7 +81,7 @@ impl Containerd {
         self.setup.host.systemd_cgroup
     }
 
-    /// The folder of the CNI plugins that it calls.
+    /// The directory of the CNI plugins that it calls.
     pub fn cni_bin_dir(&self) -> &Path {
         &self.setup.programs.cni_bin_dir
     }

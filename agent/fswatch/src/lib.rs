@@ -1,4 +1,4 @@
-//! Waits for changes in a folder, with inotify.
+//! Waits for changes in a directory, with inotify.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,12 +8,12 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::time::{sleep, timeout};
 
 /// When the caller looks again without an event: inotify sees neither the target of a link nor a
-/// folder that does not exist yet, and its instances can run out.
+/// directory that does not exist yet, and its instances can run out.
 const RESYNC: Duration = Duration::from_secs(30);
 /// Events that follow one another within this time are one change, as when an editor saves.
 const COALESCE: Duration = Duration::from_millis(200);
 
-/// A folder, or a file, that is watched.
+/// A directory, or a file, that is watched.
 pub struct DirWatch {
     dir: PathBuf,
     /// It reads like a pipe.
@@ -32,7 +32,7 @@ impl DirWatch {
         watch
     }
 
-    /// Watches the folder that has the name now; does nothing if it is watched already.
+    /// Watches the directory that has the name now; does nothing if it is watched already.
     fn arm(&self) {
         let entries = WatchFlags::CREATE | WatchFlags::CLOSE_WRITE | WatchFlags::MOVE | WatchFlags::DELETE;
         if let Some(inotify) = &self.inotify {
@@ -49,7 +49,7 @@ impl DirWatch {
         let Some(inotify) = &self.inotify else { return sleep(RESYNC).await };
         if timeout(RESYNC, inotify.readable()).await.is_ok() {
             sleep(COALESCE).await;
-            // Which events they are does not matter: the caller lists the folder.
+            // Which events they are does not matter: the caller lists the directory.
             while inotify.try_read(&mut [0; 4096]).is_ok_and(|length| length > 0) {}
         }
         self.arm();

@@ -1,4 +1,4 @@
-//! Takes over the root folder of upstream's kubelet, whose layout is this one's: pods keep their emptyDirs.
+//! Takes over the root directory of upstream's kubelet, whose layout is this one's: pods keep their emptyDirs.
 
 use std::collections::HashMap;
 use std::fs;
@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use crate::KubeletError;
 
-/// A file that upstream's kubelet always keeps in its root folder, and this one never.
+/// A file that upstream's kubelet always keeps in its root directory, and this one never.
 pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
-/// Upstream's kubelet listens on these in its root folder, and leaves them behind when it ends.
+/// Upstream's kubelet listens on these in its root directory, and leaves them behind when it ends.
 const SOCKETS: [&str; 2] = ["pod-resources/kubelet.sock", "device-plugins/kubelet.sock"];
 
-/// Why a root folder cannot be adopted, or not yet.
+/// Why a root directory cannot be adopted, or not yet.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdoptionError {
@@ -28,19 +28,19 @@ pub enum AdoptionError {
         /// One of its processes.
         pid: u32,
     },
-    /// A folder cannot be read or changed.
+    /// A directory cannot be read or changed.
     #[error("cannot use {0}: {1}")]
     File(PathBuf, io::Error),
 }
 
-/// Fails where a root folder is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
+/// Fails where a root directory is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
 pub fn check_root(root: &Path) -> Result<(), KubeletError> {
     if root.join(UPSTREAM_STATE).exists() { Err(KubeletError::ForeignRoot(root.to_owned())) } else { Ok(()) }
 }
 
-/// Makes [`check_root`] accept the folder of an upstream kubelet that has ended with all its pods.
+/// Makes [`check_root`] accept the directory of an upstream kubelet that has ended with all its pods.
 ///
-/// Only for the node that succeeds it in the same cluster: any other would remove those pods' folders. It blocks.
+/// Only for the node that succeeds it in the same cluster: any other would remove those pods' directories. It blocks.
 pub fn adopt_root(root: &Path) -> Result<(), AdoptionError> {
     adopt(root, Path::new("/proc"))
 }
@@ -56,7 +56,7 @@ fn adopt(root: &Path, proc: &Path) -> Result<(), AdoptionError> {
         return Err(AdoptionError::KubeletRuns(socket));
     }
     check_pods(root, proc)?;
-    // Upstream's kubelet writes a new one if it returns, and so the folder is checked again.
+    // Upstream's kubelet writes a new one if it returns, and so the directory is checked again.
     fs::rename(&state, state.with_extension("adopted")).map_err(|error| AdoptionError::File(state, error))?;
     tracing::info!(folder = %root.display(), "adopted the root folder of the former kubelet");
     Ok(())

@@ -11,7 +11,7 @@ pub enum KubeletError {
     /// The settings contradict each other.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A folder or file of the node cannot be used.
+    /// A directory or file of the node cannot be used.
     #[error("cannot use {path}: {source}")]
     File {
         /// Which.

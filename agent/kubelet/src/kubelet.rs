@@ -30,7 +30,7 @@ use crate::state::{Images, Machine, Pods};
 use crate::userns::UserNamespaces;
 use crate::{Config, KubeletError, NetworkHook, eviction, host, logs, node, pods, runtime, shutdown};
 
-/// A file by which the scripts of `install.sh` know a root folder as Skiff's.
+/// A file by which the scripts of `install.sh` know a root directory as Skiff's.
 const MARK: &str = "skiff-kubelet";
 
 /// The kubelet of one node.
@@ -236,7 +236,7 @@ fn fit_to_cgroups(config: &mut Config, cgroups: &Cgroups) {
     }
 }
 
-/// Makes the kubelet's folders, and locks its root.
+/// Makes the kubelet's directories, and locks its root.
 fn claim_folders(config: &Config) -> Result<File, KubeletError> {
     let failed = |path: &Path| {
         let path = path.to_owned();

@@ -15,7 +15,7 @@ use crate::job::blocking;
 /// The longest name of a file.
 const NAME_MAX: usize = 255;
 
-/// The folder of a pod's logs.
+/// The directory of a pod's logs.
 pub(crate) fn pod_dir(config: &Config, pod: &Pod) -> PathBuf {
     let (namespace, uid) = (pod.namespace(), pod.uid());
     let room = NAME_MAX.saturating_sub(namespace.len() + uid.len() + 2);

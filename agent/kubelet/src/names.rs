@@ -29,7 +29,7 @@ pub(crate) fn is_label_key(text: &str) -> bool {
     prefix.is_none_or(is_dns_subdomain) && !name.is_empty() && is_label_value(name)
 }
 
-/// Whether a UID can name a folder.
+/// Whether a UID can name a directory.
 pub(crate) fn is_uid(text: &str) -> bool {
     text.len() <= 128 && is_word(text, "-")
 }

@@ -11,7 +11,7 @@ use crate::{Config, files};
 
 /// The ids of one pod. The first range of this length stays the host's.
 const LENGTH: u32 = 1 << 16;
-/// In a pod's folder: the first host id of its range.
+/// In a pod's directory: the first host id of its range.
 const FILE: &str = "userns";
 
 /// That file as upstream's kubelet writes it. It is left as it is, for the way back to K3s.
@@ -52,7 +52,7 @@ impl UserNamespaces {
         UserNamespaces { used: Mutex::new(used.collect()) }
     }
 
-    /// The mapping of a pod, the same for as long as its folder exists. It blocks.
+    /// The mapping of a pod, the same for as long as its directory exists. It blocks.
     pub(crate) fn allocate(&self, config: &Config, uid: &str) -> io::Result<pb::IdMapping> {
         let mapping = |host_id| pb::IdMapping { host_id, container_id: 0, length: LENGTH };
         let mut used = self.used.lock();

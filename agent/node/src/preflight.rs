@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use crate::options::Config;
 use crate::{Fault, Options};
 
-/// Checks that the node could start. Its only side effect is that, after a takeover, K3s's kubelet folder is adopted.
+/// Checks that the node could start. Its only side effect is that, after a takeover, K3s's kubelet directory is adopted.
 pub async fn check(options: &Options, node: &Node, cluster: &ClusterSettings) -> Result<(), Fault> {
     prepare(options, node, cluster).await.map(drop)
 }

@@ -169,12 +169,13 @@ impl Identity {
             None => trust::establish(&options).await?,
         };
         let token = options.token.clone();
-        let asker = Asker { options: &options, token: token.clone(), password: &password, servers: &servers };
+        let csr_client =
+            CsrClient { options: &options, token: token.clone(), password: &password, servers: &servers };
         let known = if before { kept_bundle(&options.dir.join(CLIENT_CA))? } else { None };
         let clients = match known {
             Some(clients) => clients,
             None => {
-                let clients = asker.client_authorities(Right::Token).await?;
+                let clients = csr_client.client_authorities(Right::Token).await?;
                 // The token is valid. Invalidate the saved state until all of it is replaced.
                 files::remove(&options.dir.join(joined::FILE))?;
                 keep_bundles(&options.dir, &servers, &clients)?;
@@ -186,7 +187,7 @@ impl Identity {
             let kept = if before { certificates::load(&options.dir, kind)? } else { None };
             let certificate = match kept.filter(|kept| kept.is_fresh(SystemTime::now())) {
                 Some(kept) => kept,
-                None => asker.certificate(kind, Right::Token).await?,
+                None => csr_client.certificate(kind, Right::Token).await?,
             };
             live.push((kind, Live::new(certificate)));
         }
@@ -287,12 +288,12 @@ impl Identity {
     /// is rejected.
     pub(super) async fn renew(&self, kind: Kind) -> Result<(), JoinError> {
         let (servers, tls) = self.trust();
-        let asker = self.asker(&servers);
-        let renewed = match asker.certificate(kind, Right::Certificate(tls)).await {
+        let csr_client = self.csr_client(&servers);
+        let renewed = match csr_client.certificate(kind, Right::Certificate(tls)).await {
             // E.g. it expired while offline, or the node was deleted.
             Err(error) => {
                 tracing::debug!(%error, "the node's client certificate was rejected; trying the token");
-                asker.certificate(kind, Right::Token).await
+                csr_client.certificate(kind, Right::Token).await
             }
             renewed => renewed,
         }?;
@@ -328,9 +329,11 @@ impl Identity {
     pub(super) async fn claim_name(&self) -> Result<(), JoinError> {
         let path = format!("{}{}", wire::PREFIX, wire::NODE_CLAIM);
         match self.post(&path, Vec::new()).await {
-            Err(JoinError::WrongToken) => {
-                self.asker(&self.authorities()).ask(&path, Right::Token, Some(Vec::new())).await.map(drop)
-            }
+            Err(JoinError::WrongToken) => self
+                .csr_client(&self.authorities())
+                .ask(&path, Right::Token, Some(Vec::new()))
+                .await
+                .map(drop),
             claimed => claimed.map(drop),
         }
     }
@@ -338,15 +341,15 @@ impl Identity {
     /// Sends a POST with the node's certificate and password.
     pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Vec<u8>, JoinError> {
         let (servers, tls) = self.trust();
-        self.asker(&servers).ask(path, Right::Certificate(tls), Some(body)).await
+        self.csr_client(&servers).ask(path, Right::Certificate(tls), Some(body)).await
     }
 
     /// Requests a supervisor route; returns the request path and the response.
     pub(crate) async fn ask_supervisor(&self, route: &str) -> Result<(String, Vec<u8>), JoinError> {
         let (servers, tls) = self.trust();
-        let asker = self.asker(&servers);
+        let csr_client = self.csr_client(&servers);
         let path = format!("{}{route}", wire::PREFIX);
-        let body = asker.ask(&path, Right::Certificate(tls), None).await?;
+        let body = csr_client.ask(&path, Right::Certificate(tls), None).await?;
         Ok((path, body))
     }
 
@@ -355,9 +358,9 @@ impl Identity {
     pub(super) async fn refresh_authorities(&self) -> Result<(), JoinError> {
         let (known, tls) = self.trust();
         let servers = trust::fetch(&self.options, known.certificates()).await?;
-        let asker = self.asker(&known);
-        let clients = match asker.client_authorities(Right::Certificate(tls)).await {
-            Err(_) => asker.client_authorities(Right::Token).await,
+        let csr_client = self.csr_client(&known);
+        let clients = match csr_client.client_authorities(Right::Certificate(tls)).await {
+            Err(_) => csr_client.client_authorities(Right::Token).await,
             clients => clients,
         }?;
         if servers == known && clients == self.trusted.read().clients {
@@ -376,8 +379,13 @@ impl Identity {
         (trusted.servers.clone(), trusted.tls.clone())
     }
 
-    fn asker<'a>(&'a self, servers: &'a CaBundle) -> Asker<'a> {
-        Asker { options: &self.options, token: self.token.read().clone(), password: &self.password, servers }
+    fn csr_client<'a>(&'a self, servers: &'a CaBundle) -> CsrClient<'a> {
+        CsrClient {
+            options: &self.options,
+            token: self.token.read().clone(),
+            password: &self.password,
+            servers,
+        }
     }
 
     fn live(&self, kind: Kind) -> Option<Arc<Live>> {
@@ -417,14 +425,14 @@ fn keep_bundles(dir: &Path, servers: &CaBundle, clients: &CaBundle) -> Result<()
 }
 
 /// Requests certificates.
-struct Asker<'a> {
+struct CsrClient<'a> {
     options: &'a JoinOptions,
     token: Token,
     password: &'a str,
     servers: &'a CaBundle,
 }
 
-impl Asker<'_> {
+impl CsrClient<'_> {
     async fn client_authorities(&self, right: Right) -> Result<CaBundle, JoinError> {
         let path = format!("{}{}", wire::PREFIX, wire::CLIENT_CA);
         let body = self.ask(&path, right, None).await?;

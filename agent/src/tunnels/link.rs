@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::Means;
+use super::TunnelContext;
 use super::heartbeat::Heartbeat;
 use super::status::{LinkState, LinkStatus};
 use crate::address::ServerAddress;
@@ -25,7 +25,7 @@ use crate::reason::reason;
 /// The link to one server.
 pub(super) struct Link {
     server: ServerAddress,
-    means: Means,
+    context: TunnelContext,
     status: Arc<Mutex<LinkStatus>>,
 }
 
@@ -53,7 +53,7 @@ impl LinkError {
 }
 
 impl Link {
-    pub(super) fn new(server: ServerAddress, means: Means) -> Self {
+    pub(super) fn new(server: ServerAddress, context: TunnelContext) -> Self {
         let status = LinkStatus {
             server: server.clone(),
             state: LinkState::Connecting,
@@ -61,15 +61,15 @@ impl Link {
             last_error: None,
         };
         let status = Arc::new(Mutex::new(status));
-        means.links.lock().push(status.clone());
-        Link { server, means, status }
+        context.links.lock().push(status.clone());
+        Link { server, context, status }
     }
 
     /// Maintains a tunnel until it is stopped or the stop sender is dropped.
     pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
-        let options = &self.means.options;
+        let options = &self.context.options;
         let mut backoff = Backoff::new(options.retry_first, options.retry_most);
-        let heartbeat = Heartbeat { server: &self.server, balancer: self.means.balancer.as_ref() };
+        let heartbeat = Heartbeat { server: &self.server, balancer: self.context.balancer.as_ref() };
         loop {
             self.update(|status| status.state = LinkState::Connecting);
             let connected = tokio::select! {
@@ -160,11 +160,11 @@ impl Link {
     async fn connect(&self) -> Result<Tunnel, LinkError> {
         let tcp = TcpStream::connect(self.server.dial()).await?;
         tcp.set_nodelay(true)?;
-        let mut tls = (*(self.means.tls)()).clone();
+        let mut tls = (*(self.context.tls)()).clone();
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let stream = TlsConnector::from(Arc::new(tls)).connect(self.server.name()?, tcp).await?;
         let url = format!("wss://{}{}{}", self.server, wire::PREFIX, wire::CONNECT);
-        let Means { options, acceptor, .. } = &self.means;
+        let TunnelContext { options, acceptor, .. } = &self.context;
         let addresses: Vec<String> = options.addresses.iter().map(ToString::to_string).collect();
         let addresses = HeaderValue::try_from(addresses.join(",")).map_err(io::Error::other)?;
         let headers = [(HeaderName::from_static(wire::NODE_IP), addresses)];
@@ -172,7 +172,7 @@ impl Link {
     }
 
     fn report(&self, report: Report) {
-        if let Some(balancer) = &self.means.balancer {
+        if let Some(balancer) = &self.context.balancer {
             balancer.report(&self.server, report);
         }
     }
@@ -184,7 +184,7 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.means.links.lock().retain(|status| !Arc::ptr_eq(status, &self.status));
+        self.context.links.lock().retain(|status| !Arc::ptr_eq(status, &self.status));
     }
 }
 

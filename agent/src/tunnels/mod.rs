@@ -38,7 +38,7 @@ type Links = Arc<Mutex<Vec<Arc<Mutex<LinkStatus>>>>>;
 
 /// State shared by links.
 #[derive(Clone)]
-struct Means {
+struct TunnelContext {
     options: TunnelsOptions,
     tls: TlsSource,
     acceptor: Arc<dyn Acceptor>,
@@ -58,9 +58,9 @@ impl Tunnels {
         balancer: Option<BalancerHandle>,
     ) -> Self {
         let links = Links::default();
-        let means = Means { options, tls, acceptor, balancer, links: links.clone() };
+        let context = TunnelContext { options, tls, acceptor, balancer, links: links.clone() };
         let (stop, receiver) = watch::channel(false);
-        let task = tokio::spawn(run(servers, means, receiver));
+        let task = tokio::spawn(run(servers, context, receiver));
         Tunnels { links, stop, task: Some(task) }
     }
 
@@ -94,7 +94,7 @@ impl Drop for Tunnels {
 /// Maintains a link per listed server.
 async fn run(
     mut servers: watch::Receiver<Arc<[ServerAddress]>>,
-    means: Means,
+    context: TunnelContext,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut running: HashMap<ServerAddress, watch::Sender<bool>> = HashMap::new();
@@ -107,7 +107,7 @@ async fn run(
             wanted.iter().filter(|server| !running.contains_key(server)).cloned().collect::<Vec<_>>()
         {
             let (sender, stop) = watch::channel(false);
-            tasks.spawn(Link::new(server.clone(), means.clone()).run(stop));
+            tasks.spawn(Link::new(server.clone(), context.clone()).run(stop));
             running.insert(server, sender);
         }
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Removes a pod's folder, but for what was written into a bare mount point: that is the only copy.
+//! Removes a pod's directory, but for what was written into a bare mount point: that is the only copy.
 //!
 //! Upstream: `removeOrphanedPodVolumeDirs` in pkg/kubelet/kubelet_volumes.go.
 
@@ -19,7 +19,7 @@ enum Role {
     MountPoint,
 }
 
-/// `parts` is a path in a pod's folder.
+/// `parts` is a path in a pod's directory.
 fn role(parts: &[&str]) -> Role {
     match *parts {
         [] | [VOLUMES] | [SUB_PATHS] | [SUB_PATHS, _] | [SUB_PATHS, _, _] => Role::AboveMountPoints,
@@ -34,7 +34,7 @@ fn role(parts: &[&str]) -> Role {
     }
 }
 
-/// For a folder below which nothing is mounted. Gives the mount points that it has kept, sorted. Blocks.
+/// For a directory below which nothing is mounted. Gives the mount points that it has kept, sorted. Blocks.
 pub(crate) fn remove_pod_dir(pod_dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut kept = remove(pod_dir, &[])?;
     kept.sort();

@@ -1,4 +1,4 @@
-//! The folder of an emptyDir, and of the volumes that are written into one. Upstream: pkg/volume/emptydir.
+//! The directory of an emptyDir, and of the volumes that are written into one. Upstream: pkg/volume/emptydir.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
@@ -75,7 +75,7 @@ fn huge_pages(medium: &str, pod: &Pod) -> Result<Medium, VolumeError> {
     }
 }
 
-/// Creates the folder and mounts its medium. What is there already stays as the pod left it.
+/// Creates the directory and mounts its medium. What is there already stays as the pod left it.
 pub(crate) fn set_up(dir: &Path, medium: Medium, fs_group: Option<u32>) -> Result<(), PathError> {
     let mode = if fs_group.is_some() { 0o777 | SETGID } else { 0o777 };
     if !dir.is_dir() {

@@ -202,14 +202,14 @@ pub enum SubPathCause {
     Io(#[from] PathError),
 }
 
-/// A pod's folder that could not be removed whole. Trying again is safe.
+/// A pod's directory that could not be removed whole. Trying again is safe.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TearDownError {
     /// Something is still mounted below it. Nothing was removed.
     #[error(transparent)]
     Unmount(PathError),
-    /// A file or folder could not be removed.
+    /// A file or directory could not be removed.
     #[error(transparent)]
     Remove(PathError),
     /// These mount points hold files although nothing is mounted there. All else was removed.
@@ -224,7 +224,7 @@ pub enum TearDownError {
 pub struct PathError {
     /// Such as `mount`.
     pub action: &'static str,
-    /// The file or folder.
+    /// The file or directory.
     pub path: PathBuf,
     /// The kernel's answer.
     pub source: io::Error,

@@ -1,4 +1,4 @@
-//! Where things are in a pod's folder. Upstream: pkg/kubelet/kubelet_getters.go.
+//! Where things are in a pod's directory. Upstream: pkg/kubelet/kubelet_getters.go.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(crate) const NFS: &str = "nfs";
 /// The plugins whose volumes are not the pod's own storage.
 const PERSISTENT: [&str; 3] = [LOCAL, NFS, "csi"];
 
-/// Whether a name of a volume or container is an RFC 1123 label, and so is safe as a folder's name.
+/// Whether a name of a volume or container is an RFC 1123 label, and so is safe as a directory's name.
 pub(crate) fn is_dns_label(name: &str) -> bool {
     (1..=63).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
@@ -39,20 +39,20 @@ pub(crate) fn sub_path_target(pod_dir: &Path, volume: &str, container: &str, ind
     pod_dir.join(SUB_PATHS).join(volume).join(container).join(index.to_string())
 }
 
-/// Creates the folders above `path`. They keep the node's users out of volumes, which are open to all.
+/// Creates the directories above `path`. They keep the node's users out of volumes, which are open to all.
 pub(crate) fn create_parents(path: &Path) -> Result<(), PathError> {
     let Some(parent) = path.parent() else { return Ok(()) };
     fs::DirBuilder::new().recursive(true).mode(0o750).create(parent).context("create", parent)
 }
 
-/// A pod's folder as the mount table spells it. A link in its own place is not followed.
+/// A pod's directory as the mount table spells it. A link in its own place is not followed.
 pub(crate) fn resolve(pod_dir: &Path) -> io::Result<PathBuf> {
     let absolute = std::path::absolute(pod_dir)?;
     let (parent, name) = absolute.parent().zip(absolute.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     Ok(parent.canonicalize()?.join(name))
 }
 
-/// The names and folders of the volumes in a pod's folder, sorted by name, without persistent ones. Blocks.
+/// The names and directories of the volumes in a pod's directory, sorted by name, without persistent ones. Blocks.
 pub fn volume_dirs(pod_dir: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut volumes = Vec::new();
     for (_, plugin) in folders(&pod_dir.join(VOLUMES))? {

@@ -64,13 +64,13 @@ pub trait Sources: Send + Sync {
 /// A volume that containers can mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Volume {
-    /// A file or folder of the node.
+    /// A file or directory of the node.
     Path {
         /// Where it is.
         path: PathBuf,
         /// It has to be mounted read-only, whatever the volumeMount says.
         read_only: bool,
-        /// It is in the pod's folder, and may be relabelled for SELinux.
+        /// It is in the pod's directory, and may be relabelled for SELinux.
         managed: bool,
     },
     /// An image, which the kubelet pulls and the runtime mounts.
@@ -113,7 +113,7 @@ pub async fn unmount_persistent(pod_dir: &Path) -> Result<(), TearDownError> {
     .await
 }
 
-/// Unmounts all below a pod's folder, then removes it. Needs no state, and never deletes through a mount.
+/// Unmounts all below a pod's directory, then removes it. Needs no state, and never deletes through a mount.
 ///
 /// Files in the bare mount point of a persistent volume or a subPath stay: see [`TearDownError::NotEmpty`].
 pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
@@ -128,7 +128,7 @@ pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
     .await
 }
 
-/// Hands `work` the pod's folder as the mount table spells it.
+/// Hands `work` the pod's directory as the mount table spells it.
 async fn in_pod_dir(
     pod_dir: &Path,
     work: fn(&Path) -> Result<(), TearDownError>,

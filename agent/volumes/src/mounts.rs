@@ -51,7 +51,7 @@ pub(crate) fn detach(path: &Path) -> Result<(), PathError> {
     unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).context("unmount", path)
 }
 
-/// Unmounts all at or below `dir` in a pod's folder, which has no link in its path.
+/// Unmounts all at or below `dir` in a pod's directory, which has no link in its path.
 pub(crate) fn unmount_all(pod_dir: &Path, dir: &Path) -> Result<(), PathError> {
     let binds = [pod_dir.join(layout::SUB_PATHS), layout::plugin_dir(pod_dir, layout::LOCAL)];
     let is_bind = |point: &Path| binds.iter().any(|parent| point.starts_with(parent));

@@ -58,7 +58,7 @@ impl Payload {
         &self.files
     }
 
-    /// The folders that hold the files, each after its parent.
+    /// The directories that hold the files, each after its parent.
     pub(crate) fn folders(&self) -> BTreeSet<&str> {
         self.files.keys().flat_map(|path| ancestors(path)).collect()
     }
@@ -77,7 +77,7 @@ impl Payload {
     }
 }
 
-/// The folders above a path, from the top down.
+/// The directories above a path, from the top down.
 fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
 }

@@ -32,7 +32,7 @@ pub struct PodVolumes {
 
 struct PodDir {
     path: PathBuf,
-    /// Held by the thread that works in the folder, which runs on when its caller is dropped.
+    /// Held by the thread that works in the directory, which runs on when its caller is dropped.
     lock: Arc<Mutex<()>>,
 }
 
@@ -65,7 +65,7 @@ impl PodDir {
 }
 
 impl PodVolumes {
-    /// For the pod whose folder is `pod_dir`, `ROOT/pods/UID`. It is created when a volume needs it.
+    /// For the pod whose directory is `pod_dir`, `ROOT/pods/UID`. It is created when a volume needs it.
     pub fn new(pod_dir: PathBuf) -> Self {
         let dir = || PodDir { path: pod_dir.clone(), lock: Arc::default() };
         Self { pod_dir: dir(), sub_paths: dir(), states: BTreeMap::new(), external: BTreeMap::new() }

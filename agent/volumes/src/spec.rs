@@ -33,7 +33,7 @@ impl Source<'_> {
 
 /// A projected volume; or a configMap, secret or downwardAPI volume, as one with a single source.
 pub(crate) struct Projected<'a> {
-    /// Names the folder that holds the volumes of this kind.
+    /// Names the directory that holds the volumes of this kind.
     pub(crate) plugin: &'static str,
     pub(crate) in_memory: bool,
     pub(crate) default_mode: Option<i32>,

@@ -1,7 +1,7 @@
 //! subPath mounts. Upstream: pkg/volume/util/subpath.
 //!
 //! The pod may change its volume at any moment. So the kernel is never asked to follow a link or `..` in
-//! it: each part is opened in the folder that is already open, links are resolved here, and the descriptor
+//! it: each part is opened in the directory that is already open, links are resolved here, and the descriptor
 //! at the end is bound, not a path. `openat2` would refuse absolute links that stay in the volume.
 
 use std::ffi::{OsStr, OsString};
@@ -107,7 +107,7 @@ fn open(volume: &Path, sub_path: &Path) -> Result<OwnedFd, SubPathCause> {
     Ok(opened.pop().unwrap_or(root))
 }
 
-/// Creates a folder with exactly `mode`, and opens it, or what got there first.
+/// Creates a directory with exactly `mode`, and opens it, or what got there first.
 fn create(dir: &OwnedFd, name: &OsStr, mode: Mode) -> io::Result<OwnedFd> {
     match mkdirat(dir, name, mode) {
         Err(Errno::EXIST) => return Ok(open_path(dir, name)?),

@@ -18,7 +18,7 @@ use crate::mounts::{is_mount_point, mount_id};
 
 /// How many subfolders are noted before they are visited.
 const BATCH: usize = 256;
-/// How often a walk finds its way again after a folder was moved under it.
+/// How often a walk finds its way again after a directory was moved under it.
 const MAX_RECOVERIES: usize = 64;
 /// How many files with several links are remembered. Further ones count once for each link.
 const MAX_HARD_LINKS: usize = 1 << 16;
@@ -28,7 +28,7 @@ const MAX_HARD_LINKS: usize = 1 << 16;
 pub struct DiskUsage {
     /// Allocated bytes.
     pub bytes: u64,
-    /// Files, folders and links.
+    /// Files, directories and links.
     pub inodes: u64,
 }
 
@@ -59,13 +59,13 @@ fn still_mounted() -> io::Error {
 }
 
 pub(crate) trait Visitor {
-    /// Whether visited entries disappear, so that a folder is read on from its start.
+    /// Whether visited entries disappear, so that a directory is read on from its start.
     const REMOVES: bool;
-    /// Visits an entry, and says whether it is a folder to descend into.
+    /// Visits an entry, and says whether it is a directory to descend into.
     fn entry(&mut self, dir: &OwnedFd, name: &CStr) -> io::Result<bool>;
-    /// Visits a folder before its entries.
+    /// Visits a directory before its entries.
     fn enter(&mut self, _stat: &Stat) {}
-    /// Visits a folder after its entries.
+    /// Visits a directory after its entries.
     fn leave(&mut self, _parent: &OwnedFd, _name: &CStr) -> io::Result<()> {
         Ok(())
     }
@@ -130,7 +130,7 @@ impl Visitor for Measure {
     }
 }
 
-/// A folder on the way from the root to where the walk is.
+/// A directory on the way from the root to where the walk is.
 struct Level {
     name: CString,
     identity: (u64, u64),
@@ -167,7 +167,7 @@ impl Level {
         Ok(())
     }
 
-    /// Opens `name` in `dir`, if that is this level's folder.
+    /// Opens `name` in `dir`, if that is this level's directory.
     fn reopen(&self, dir: &OwnedFd, name: &CStr) -> Option<OwnedFd> {
         open_dir(dir, name).ok().filter(|dir| fstat(dir).is_ok_and(|stat| identity(&stat) == self.identity))
     }
@@ -241,7 +241,7 @@ pub(crate) fn is_dir(stat: &Stat) -> bool {
 mod tests {
     use super::*;
 
-    /// Moves the folder that holds the file `trigger` out of the tree, as the walk meets that file.
+    /// Moves the directory that holds the file `trigger` out of the tree, as the walk meets that file.
     struct Mover<'a> {
         top: &'a Path,
         seen: Vec<CString>,

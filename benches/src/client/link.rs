@@ -1,4 +1,4 @@
-//! A connection that many clients share, and that is made anew once it breaks.
+//! A connection that many clients share, and that is made again once it breaks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

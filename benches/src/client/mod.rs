@@ -3,7 +3,7 @@
 //!
 //! * [`Address`], [`Access`]: where to, and as whom.
 //! * `connection`: one connection; calls on it.
-//! * `link`: a connection that many clients share, and that is made anew once it breaks.
+//! * `link`: a connection that many clients share, and that is made again once it breaks.
 //! * `stream`: a call with many messages.
 //! * `frame`: messages as bytes.
 

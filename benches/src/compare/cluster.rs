@@ -29,7 +29,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts servers below a folder, and waits until they answer.
+    /// Starts servers below a directory, and waits until they answer.
     pub(super) async fn start(peer: &Peer, dir: &Path, count: usize, traced: bool) -> Result<Self, String> {
         let mut places = Vec::new();
         // Held until all are chosen: no two are the same.

@@ -10,7 +10,7 @@ pub enum Program {
     Etcd,
     /// This project's binary, as `skiff etcd`.
     Skiff,
-    /// kine on a datastore. `{dir}` in its address stands for the folder of a server,
+    /// kine on a datastore. `{dir}` in its address stands for the directory of a server,
     /// `{fresh}` for a name that nobody used.
     Kine(String),
     /// This project's binary, as `skiff kine`.

@@ -47,7 +47,7 @@ impl Gauged {
     /// Looks once.
     ///
     /// # Errors
-    /// A sentence: the process or the folder is not there.
+    /// A sentence: the process or the directory is not there.
     pub(super) fn look(&self, start: Instant) -> Result<Footprint, String> {
         Ok(Footprint {
             second: start.elapsed().as_secs_f64(),

@@ -139,7 +139,7 @@ impl WatchStream {
     }
 
     /// Creates a watch, as soon as it is known who asks. A token is looked at
-    /// anew for every watch: it may have expired since the stream began.
+    /// again for every watch: it may have expired since the stream began.
     fn identify(&mut self, request: WatchCreateRequest) {
         if !self.api.store.vitals().auth_enabled {
             return self.create(request, Ok(Caller::default()));

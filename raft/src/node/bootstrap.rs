@@ -100,7 +100,7 @@ pub(crate) fn new(config: &NodeConfig) -> Result<Bootstrap> {
     Ok(Bootstrap { metadata, initial: Some(members) })
 }
 
-/// Refuses to begin anew as a member the others know as started: an id stands
+/// Refuses to begin again as a member the others know as started: an id stands
 /// for one log, and a member that lost its log could take back what it has
 /// promised. As in etcd, the member must be removed and added again.
 async fn refuse_second_life(config: &NodeConfig, peers: &dyn PeerClient, own: u64) -> Result<()> {

@@ -45,7 +45,7 @@ pub(crate) async fn keep_alive(
 /// # Errors
 /// [`NodeError::NotLeader`] where this member does not keep time.
 pub(crate) async fn renew_here(core: &Arc<Core>, caller: Option<&Caller>, id: i64) -> Result<i64> {
-    // A leader that lost its quorum must not renew: its successor counts anew.
+    // A leader that lost its quorum must not renew: its successor counts again.
     core.reads.barrier(core).await?;
     core.shared.mvcc.authorize_renewal(caller, id)?;
     match core.lessor.renew(id) {

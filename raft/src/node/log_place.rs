@@ -1,6 +1,6 @@
 //! Where the log lies: in the data directory, or where `--wal-dir` says.
 //!
-//! A log that is not found must never be begun anew: a vote would be forgotten,
+//! A log that is not found must never be begun again: a vote would be forgotten,
 //! and entries that were acknowledged. So the place is written down, and another
 //! one is only taken if the log was moved there.
 

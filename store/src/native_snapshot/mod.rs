@@ -5,7 +5,7 @@
 //!
 //! The file is a tar archive (POSIX.1-1988) with the SHA-256 of its bytes behind it, which is where `etcdctl snapshot
 //! save` expects a checksum. Its first entry is empty, and named `skiff-snapshot-<version>`; the others are the
-//! engine's files, without folders.
+//! engine's files, without directories.
 
 mod checkpoint;
 mod pass;

@@ -1,4 +1,4 @@
-//! What is needed for a while: folders that delete themselves, and files without a name for what
+//! What is needed for a while: directories that delete themselves, and files without a name for what
 //! does not fit into memory.
 
 mod file;

@@ -431,7 +431,7 @@ fn threads_survive_compaction_and_resets() {
     }
 }
 
-/// Follows to the end; starts anew where compaction has overtaken it.
+/// Follows to the end; starts again where compaction has overtaken it.
 async fn follow(hub: Arc<Hub>, log: Arc<Log>, who: u8, last: i64) {
     let range_end = if who.is_multiple_of(2) { vec![0] } else { vec![KEYS / 2] };
     let mut start = 1;

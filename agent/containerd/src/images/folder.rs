@@ -36,7 +36,7 @@ pub(super) struct Folder {
 impl Folder {
     pub(super) async fn run(images: Arc<Images>, kind: Kind) {
         let mut folder = Folder { images, kind, attempts: BTreeMap::new(), ignored: BTreeSet::new() };
-        // Creates the folder, so that it can be watched before the first pass.
+        // Creates the directory, so that it can be watched before the first pass.
         folder.scan().await;
         let mut watch = DirWatch::new(&folder.images.dir);
         loop {
@@ -48,7 +48,7 @@ impl Folder {
         }
     }
 
-    /// The files of our kind; `None` if the folder cannot be read.
+    /// The files of our kind; `None` if the directory cannot be read.
     async fn scan(&mut self) -> Option<BTreeMap<String, Fingerprint>> {
         let dir = self.images.dir.clone();
         let files = blocking(move || source::scan(&dir)).await.map_err(ImportError::Read);

@@ -114,7 +114,7 @@ impl Images {
         }
     }
 
-    /// Starts watching the folder and the sandbox image.
+    /// Starts watching the directory and the sandbox image.
     pub(crate) fn spawn(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         tasks.spawn(Folder::run(self.clone(), Kind::Archive));
         tasks.spawn(Folder::run(self.clone(), Kind::List));

@@ -42,7 +42,7 @@ pub(super) struct Fingerprint {
     changed: (i64, i64),
 }
 
-/// The regular files of a folder, and links to such, but for hidden ones. A folder that is gone is created.
+/// The regular files of a directory, and links to such, but for hidden ones. A directory that is gone is created.
 pub(super) fn scan(dir: &Path) -> io::Result<BTreeMap<String, Fingerprint>> {
     if !dir.exists() {
         fs::create_dir_all(dir)?;

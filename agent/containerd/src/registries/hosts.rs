@@ -46,7 +46,7 @@ pub(crate) fn write_hosts(
         let is_wanted = entry.file_name().to_str().is_some_and(|name| wanted.contains_key(name));
         if !is_wanted && fs::read_to_string(&path).is_ok_and(|text| text.starts_with(HEADER)) {
             fs::remove_file(&path).map_err(Error::io("remove", &path))?;
-            // An empty folder would hide the one for all registries.
+            // An empty directory would hide the one for all registries.
             let _ = fs::remove_dir(entry.path());
         }
     }

@@ -138,7 +138,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The key as the name of a registry. It becomes the name of a folder.
+    /// The key as the name of a registry. It becomes the name of a directory.
     fn registry(&self) -> Result<String> {
         let name = self.key.trim().to_lowercase();
         let name = name.trim_start_matches("https://").trim_start_matches("http://").trim_end_matches('/');

@@ -64,7 +64,7 @@ pub struct Config {
     /// The node's resolver configuration; `None` finds one that pods can use.
     pub resolv_conf: Option<PathBuf>,
 
-    /// A file or folder of static pods.
+    /// A file or directory of static pods.
     pub static_pod_path: Option<PathBuf>,
     /// Holds the pods' volumes.
     pub root_dir: PathBuf,

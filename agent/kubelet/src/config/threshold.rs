@@ -10,7 +10,7 @@ use skiff_kube::{Quantity, quantity};
 pub enum Signal {
     /// Memory that is not in a working set.
     MemoryAvailable,
-    /// Bytes on the filesystem of the root folder.
+    /// Bytes on the filesystem of the root directory.
     NodeFsAvailable,
     /// Its inodes.
     NodeFsInodesFree,

@@ -8,7 +8,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use crate::context::Context;
 use crate::job::blocking;
 
-/// In the kubelet's root folder.
+/// In the kubelet's root directory.
 const FILE: &str = "eviction-reserve";
 const BYTES: u64 = 8 << 20;
 

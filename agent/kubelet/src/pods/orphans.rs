@@ -1,6 +1,6 @@
 //! The pods of which something is left on the node. Upstream: `HandlePodCleanups`.
 //!
-//! A pod's folder is made before anything else of it, and it or a sandbox is removed last, so these two
+//! A pod's directory is made before anything else of it, and it or a sandbox is removed last, so these two
 //! find all that is this kubelet's, and nothing that is another's.
 
 use std::collections::HashMap;
@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::job::blocking;
 use crate::names::{is_dns_subdomain, is_uid};
 
-/// A pod without a spec for each one that has a sandbox or a folder.
+/// A pod without a spec for each one that has a sandbox or a directory.
 pub(super) async fn find(context: &Context) -> skiff_cri::Result<Vec<Pod>> {
     let dir = context.config.root_dir.join("pods");
     let mut found: HashMap<String, ObjectMeta> = blocking(move || {

@@ -42,7 +42,7 @@ enum ManifestError {
     Reference(&'static str),
 }
 
-/// The static pods that have a folder.
+/// The static pods that have a directory.
 pub(super) async fn remembered(root_dir: &Path) -> Vec<Arc<Pod>> {
     let dir = root_dir.join("pods");
     blocking(move || {

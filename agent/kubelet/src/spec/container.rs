@@ -11,7 +11,7 @@ use super::expand::Expander;
 use super::sources::PodSources;
 use super::{SpecError, env, mounts, resources, sandbox, security};
 use crate::context::Context;
-use crate::state::Member;
+use crate::state::PodContainer;
 use crate::volumes::VolumeManager;
 
 pub(crate) use mounts::{devices, status_of_mounts, termination_log};
@@ -27,7 +27,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) context: &'a Context,
     /// With the addresses of its sandbox in its status.
     pub(crate) pod: &'a Pod,
-    pub(crate) member: &'a Member<'a>,
+    pub(crate) member: &'a PodContainer<'a>,
     pub(crate) sandbox: &'a pb::PodSandboxConfig,
     pub(crate) handler: &'a str,
     pub(crate) sources: &'a PodSources,
@@ -44,12 +44,12 @@ pub(crate) struct Setting<'a> {
 
 /// Stands for what of a container can change and makes it restart. Another formula would restart every
 /// container at an upgrade.
-pub(crate) fn hash(member: &Member<'_>) -> String {
+pub(crate) fn hash(member: &PodContainer<'_>) -> String {
     let digest = Sha256::digest(format!("{}\n{}", member.name(), member.image()));
     digest[..4].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A container's log, below the folder of its pod's.
+/// A container's log, below the directory of its pod's.
 pub(crate) fn log_file(name: &str, attempt: u32) -> String {
     format!("{name}/{attempt}.log")
 }

@@ -19,7 +19,7 @@ use super::expand::Expander;
 use super::{SpecError, hosts, is_host_network, sandbox};
 use crate::Config;
 use crate::job::blocking;
-use crate::state::Member;
+use crate::state::PodContainer;
 
 const ETC_HOSTS: &str = "/etc/hosts";
 const TERMINATION_LOG: &str = "/dev/termination-log";
@@ -171,7 +171,10 @@ async fn of_volume(
 }
 
 /// The `volumeMounts` of a container's status; `made` are the mounts that the runtime reports.
-pub(crate) fn status_of_mounts(member: &Member<'_>, made: &[pb::Mount]) -> Option<Vec<VolumeMountStatus>> {
+pub(crate) fn status_of_mounts(
+    member: &PodContainer<'_>,
+    made: &[pb::Mount],
+) -> Option<Vec<VolumeMountStatus>> {
     let recursive: HashSet<_> =
         made.iter().filter(|made| made.recursive_read_only).map(|made| &made.container_path).collect();
     let statuses =

@@ -12,7 +12,7 @@ use skiff_kube::{Quantity, ResourceList, quantity};
 
 use crate::Config;
 use crate::context::Context;
-use crate::state::{Machine, Member, Role, is_critical};
+use crate::state::{Machine, PodContainer, Role, is_critical};
 
 /// The period of CPU quotas, in microseconds.
 const CPU_PERIOD: i64 = 100_000;
@@ -107,7 +107,7 @@ pub(super) fn of_sandbox(config: &Config, pod: &Pod) -> [pb::LinuxContainerResou
 }
 
 /// The limits on CPU and memory that a container has from its pod, for want of its own.
-pub(crate) fn inherited_limits(pod: &Pod, member: &Member<'_>) -> [Option<i64>; 2] {
+pub(crate) fn inherited_limits(pod: &Pod, member: &PodContainer<'_>) -> [Option<i64>; 2] {
     ["cpu", "memory"].map(|name| {
         limit(spec(pod).resources.as_ref(), name)
             .filter(|_| limit(member.spec.resources.as_ref(), name).is_none())
@@ -115,7 +115,11 @@ pub(crate) fn inherited_limits(pod: &Pod, member: &Member<'_>) -> [Option<i64>; 
 }
 
 /// The settings of a container.
-pub(crate) fn of_container(context: &Context, pod: &Pod, member: &Member<'_>) -> pb::LinuxContainerResources {
+pub(crate) fn of_container(
+    context: &Context,
+    pod: &Pod,
+    member: &PodContainer<'_>,
+) -> pb::LinuxContainerResources {
     let own = member.spec.resources.as_ref();
     let limit_of = |name| limit(own, name).or_else(|| limit(spec(pod).resources.as_ref(), name));
     let mut linux = linux(&context.config, request(own, "cpu"), limit_of("cpu"), limit_of("memory"));
@@ -144,7 +148,7 @@ pub(crate) fn of_container(context: &Context, pod: &Pod, member: &Member<'_>) ->
 }
 
 /// LimitedSwap: a container that may exceed its request gets the share of the swap that it requests of the memory.
-fn swap_share(pod: &Pod, member: &Member<'_>, machine: &Machine) -> i64 {
+fn swap_share(pod: &Pod, member: &PodContainer<'_>, machine: &Machine) -> i64 {
     let own = member.spec.resources.as_ref();
     let requested = request(own, "memory").filter(|bytes| Some(*bytes) != limit(own, "memory"));
     match requested.filter(|bytes| *bytes <= machine.memory_bytes) {
@@ -156,7 +160,7 @@ fn swap_share(pod: &Pod, member: &Member<'_>, machine: &Machine) -> i64 {
 }
 
 /// The less of the node's memory a container requests, the sooner the OOM killer takes it.
-fn oom_score(pod: &Pod, member: &Member<'_>, capacity: i64) -> i64 {
+fn oom_score(pod: &Pod, member: &PodContainer<'_>, capacity: i64) -> i64 {
     let node_critical =
         is_critical(pod) && spec(pod).priority_class_name.as_deref() == Some("system-node-critical");
     match qos(pod) {

@@ -10,7 +10,7 @@ use skiff_kube::pod::spec;
 
 use super::{SpecError, describe};
 use crate::Config;
-use crate::state::{Machine, Member, members};
+use crate::state::{Machine, PodContainer, members};
 
 /// What a container does not see, and cannot write, unless `procMount` is Unmasked.
 const MASKED: [&str; 12] = [
@@ -93,8 +93,9 @@ fn groups(pod: &PodSecurityContext) -> (Vec<i64>, i32) {
 pub(super) fn of_sandbox(pod: &Pod, user: Option<pb::IdMapping>) -> pb::LinuxSandboxSecurityContext {
     let own = of_pod(pod);
     let (supplemental_groups, supplemental_groups_policy) = groups(&own);
-    let is_privileged =
-        |member: &Member<'_>| member.spec.security_context.as_ref().and_then(|c| c.privileged) == Some(true);
+    let is_privileged = |member: &PodContainer<'_>| {
+        member.spec.security_context.as_ref().and_then(|c| c.privileged) == Some(true)
+    };
     pb::LinuxSandboxSecurityContext {
         namespace_options: Some(namespaces(pod, user)),
         selinux_options: own.se_linux_options.map(selinux),
@@ -112,7 +113,7 @@ pub(super) fn of_sandbox(pod: &Pod, user: Option<pb::IdMapping>) -> pb::LinuxSan
 pub(super) fn of_container(
     (config, machine): (&Config, &Machine),
     pod: &Pod,
-    member: &Member<'_>,
+    member: &PodContainer<'_>,
     image: &pb::Image,
     user: Option<pb::IdMapping>,
     target: Option<&str>,
@@ -183,7 +184,7 @@ fn seccomp(config: &Config, wanted: Option<SeccompProfile>) -> Result<pb::Securi
     }
 }
 
-fn apparmor_of(pod: &Pod, member: &Member<'_>) -> Option<AppArmorProfile> {
+fn apparmor_of(pod: &Pod, member: &PodContainer<'_>) -> Option<AppArmorProfile> {
     let annotated = || {
         let (kind, name) = match pod.annotation(&format!("{APPARMOR_ANNOTATION}{}", member.name()))? {
             "" => return None,

@@ -17,7 +17,7 @@ use skiff_volumes::Sources;
 use tokio::time::sleep;
 
 use crate::context::Context;
-use crate::state::{Member, PodHandle};
+use crate::state::{PodContainer, PodHandle};
 
 /// The node authorizer may learn of a pod a moment after the node: a 403 is tried again so often.
 const FORBIDDEN_RETRIES: usize = 6;
@@ -62,7 +62,7 @@ impl PodSources {
     }
 
     /// Watches what the variables of containers come from.
-    pub(crate) fn watch_environment(&self, members: &[Member<'_>]) {
+    pub(crate) fn watch_environment(&self, members: &[PodContainer<'_>]) {
         for source in members.iter().flat_map(|member| of_environment(&member.spec)) {
             match source {
                 Source::ConfigMap(name) => {

@@ -8,7 +8,7 @@ use skiff_kube::pod::{containers, is_sidecar, spec};
 
 /// One of a pod's containers, of whatever kind.
 #[derive(Clone, Debug)]
-pub(crate) struct Member<'a> {
+pub(crate) struct PodContainer<'a> {
     pub(crate) spec: Cow<'a, Container>,
     pub(crate) role: Role,
     /// The container whose processes an ephemeral one sees.
@@ -24,21 +24,21 @@ pub(crate) enum Role {
 }
 
 /// All containers of a pod: init containers and sidecars in their order, then regular, then ephemeral ones.
-pub(crate) fn members(pod: &Pod) -> Vec<Member<'_>> {
+pub(crate) fn members(pod: &Pod) -> Vec<PodContainer<'_>> {
     let spec = spec(pod);
-    let of = |spec, role| Member { spec: Cow::Borrowed(spec), role, target: None };
+    let of = |spec, role| PodContainer { spec: Cow::Borrowed(spec), role, target: None };
     let init = spec
         .init_containers
         .iter()
         .flatten()
         .map(|c| of(c, if is_sidecar(c) { Role::Sidecar } else { Role::Init }));
-    let ephemeral = spec.ephemeral_containers.iter().flatten().map(Member::ephemeral);
+    let ephemeral = spec.ephemeral_containers.iter().flatten().map(PodContainer::ephemeral);
     init.chain(spec.containers.iter().map(|container| of(container, Role::Regular)))
         .chain(ephemeral)
         .collect()
 }
 
-impl Member<'_> {
+impl PodContainer<'_> {
     fn ephemeral(container: &EphemeralContainer) -> Self {
         let c = container.clone();
         // The API refuses probes, hooks, ports and resources on it.
@@ -61,7 +61,7 @@ impl Member<'_> {
             tty: c.tty,
             ..Container::default()
         };
-        Member { spec: Cow::Owned(spec), role: Role::Ephemeral, target: c.target_container_name }
+        PodContainer { spec: Cow::Owned(spec), role: Role::Ephemeral, target: c.target_container_name }
     }
 
     pub(crate) fn name(&self) -> &str {

@@ -12,7 +12,7 @@ mod runtime;
 mod static_pod;
 mod status;
 
-pub(crate) use container::{Member, Role, host_ports, members};
+pub(crate) use container::{PodContainer, Role, host_ports, members};
 pub(crate) use handle::{Kill, KillCause, PodHandle, PodState, ResizePending, Running, Stage};
 pub(crate) use images::Images;
 pub(crate) use large_environments::{LargeEnvironments, OverLimit};

@@ -7,7 +7,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::{Object, pod};
 
 pub(crate) const SOURCE: &str = "kubernetes.io/config.source";
-/// In the folder of a static pod: the pod as it was started.
+/// In the directory of a static pod: the pod as it was started.
 pub(crate) const REMEMBERED: &str = "static-pod.json";
 /// The priority of `system-cluster-critical`.
 pub(crate) const CRITICAL_PRIORITY: i32 = 2_000_000_000;
@@ -22,7 +22,7 @@ pub(crate) fn is_critical(pod: &Pod) -> bool {
     is_static(pod) || pod::spec(pod).priority.unwrap_or(0) >= CRITICAL_PRIORITY
 }
 
-/// Keeps a static pod's JSON in its folder, for a kubelet that finds its file changed, gone or broken. It blocks.
+/// Keeps a static pod's JSON in its directory, for a kubelet that finds its file changed, gone or broken. It blocks.
 pub(crate) fn remember_static(pod_dir: &Path, json: &[u8]) -> io::Result<()> {
     let file = pod_dir.join(REMEMBERED);
     if fs::read(&file).is_ok_and(|known| known == json) {

@@ -1,7 +1,7 @@
 //! Gives a ReadWriteOncePod volume to one pod at a time. Upstream: `IsVolumeMountedElsewhere`.
 //!
 //! The scheduler does not see a pod that names its node, or one that was deleted by force and still runs. The
-//! holder has a mark in its folder, which outlives a restart of the kubelet and goes once its volumes are unmounted.
+//! holder has a mark in its directory, which outlives a restart of the kubelet and goes once its volumes are unmounted.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,4 +1,4 @@
-//! Unmounts the persistent and CSI volumes of a pod, from what its folder holds: an orphan has no spec.
+//! Unmounts the persistent and CSI volumes of a pod, from what its directory holds: an orphan has no spec.
 //!
 //! Upstream: `UnmountVolume` of `pkg/volume/util/operationexecutor`, and `WaitForUnmount`.
 
@@ -29,7 +29,7 @@ enum Error {
 pub(crate) enum Progress {
     /// It is waited for this much longer.
     Pending(Duration),
-    /// It goes on, and the pod's folder must stay, but nothing else waits for it.
+    /// It goes on, and the pod's directory must stay, but nothing else waits for it.
     Overdue,
     Done,
 }

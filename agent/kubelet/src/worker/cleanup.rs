@@ -98,7 +98,7 @@ impl Worker {
         if state.removed && self.is_torn_down { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// The folder or the sandbox goes last: orphans are found by them.
+    /// The directory or the sandbox goes last: orphans are found by them.
     async fn try_release(&mut self, everything: bool, volumes: Progress) -> Result<(), CleanupError> {
         let (context, uid) = (self.context.clone(), self.handle.uid.clone());
         let released = self.handle.state().stage == Stage::Released;
@@ -114,7 +114,7 @@ impl Worker {
         .await?;
         if !self.is_torn_down && volumes == Progress::Done {
             match skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await {
-                // The folder stays as an orphan's, which is looked at again until the files are gone.
+                // The directory stays as an orphan's, which is looked at again until the files are gone.
                 Err(kept @ TearDownError::NotEmpty(_)) => {
                     tracing::warn!(pod = %self.handle.key, uid = self.handle.uid, "{kept}");
                     let pod = self.handle.pod();

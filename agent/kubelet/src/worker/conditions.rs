@@ -6,7 +6,7 @@ use skiff_kube::core::{ContainerStatus, Pod, PodCondition, PodStatus};
 use skiff_kube::now;
 use skiff_kube::pod::spec;
 
-use crate::state::{ALL_RESTARTING, Member, ResizePending, Role};
+use crate::state::{ALL_RESTARTING, PodContainer, ResizePending, Role};
 
 /// A message names no more readiness gates than these.
 const MAX_NAMED_GATES: usize = 32;
@@ -33,7 +33,7 @@ const HOLDS: Verdict = (true, "", String::new());
 /// `before` is the status that was reported last, whose transition times are kept.
 pub(super) fn of(
     pod: &Pod,
-    members: &[Member<'_>],
+    members: &[PodContainer<'_>],
     status: &PodStatus,
     facts: &Facts<'_>,
     before: Option<&PodStatus>,
@@ -41,10 +41,10 @@ pub(super) fn of(
     let statuses = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
     let statuses: HashMap<_, _> = statuses.map(|status| (status.name.as_str(), status)).collect();
     let lacking = |holds: fn(Role, &ContainerStatus) -> bool| {
-        let lacks = |member: &&Member<'_>| {
+        let lacks = |member: &&PodContainer<'_>| {
             statuses.get(member.name()).is_some_and(|status| !holds(member.role, status))
         };
-        members.iter().filter(lacks).map(Member::name).collect::<Vec<_>>().join(" ")
+        members.iter().filter(lacks).map(PodContainer::name).collect::<Vec<_>>().join(" ")
     };
     let phase = status.phase.as_deref();
     let initialized = match phase {

@@ -39,9 +39,9 @@ use crate::job::Job;
 use crate::prober::Prober;
 use crate::prober::action::HookError;
 use crate::spec::sources::PodSources;
-use crate::state::{Kill, KillCause, Member, PodHandle, Running, Stage, members};
+use crate::state::{Kill, KillCause, PodContainer, PodHandle, Running, Stage, members};
 use crate::volumes::VolumeManager;
-use view::View;
+use view::RuntimePodStatus;
 
 /// After a call to the runtime or the system has failed.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
@@ -51,18 +51,18 @@ const MAX_SLEEP: Duration = Duration::from_secs(24 * 3600);
 const MAX_REPLACEMENT_HOLD: Duration = Duration::from_secs(2);
 
 /// Keeps an action that has failed from being repeated at every wake-up.
-struct Pace {
+struct RetryBackoff {
     backoff: Backoff,
     not_before: Instant,
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace { backoff: RETRY, not_before: Instant::now() }
+impl Default for RetryBackoff {
+    fn default() -> RetryBackoff {
+        RetryBackoff { backoff: RETRY, not_before: Instant::now() }
     }
 }
 
-impl Pace {
+impl RetryBackoff {
     /// Gives the time until the next attempt.
     fn failed(&mut self) -> Duration {
         let delay = self.backoff.delay();
@@ -79,7 +79,7 @@ impl Pace {
 struct Worker {
     context: Arc<Context>,
     handle: Arc<PodHandle>,
-    view: View,
+    view: RuntimePodStatus,
     sources: PodSources,
     volumes: PodVolumes,
     volume_manager: VolumeManager,
@@ -93,11 +93,11 @@ struct Worker {
     retry: Backoff,
 
     has_dir: bool,
-    /// Whether its volumes and folder are gone. An overdue tear-down releases the pod before that.
+    /// Whether its volumes and directory are gone. An overdue tear-down releases the pod before that.
     is_torn_down: bool,
     /// The runtime handler, once it is known.
     handler: Option<String>,
-    sandbox_pace: Pace,
+    sandbox_pace: RetryBackoff,
     /// How many sandboxes had an address of a former podCIDR.
     stale_sandboxes: u8,
     admission: network::Admission,
@@ -137,7 +137,10 @@ impl Worker {
     fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> Worker {
         let status = handle.state().status.clone().unwrap_or_default();
         Worker {
-            view: View { interrupted: context.interrupted.clone(), ..View::remembering(&status) },
+            view: RuntimePodStatus {
+                interrupted: context.interrupted.clone(),
+                ..RuntimePodStatus::remembering(&status)
+            },
             sources: PodSources::new(context.clone(), handle.clone()),
             volumes: PodVolumes::new(context.config.pod_dir(&handle.uid)),
             volume_manager: VolumeManager::new(context.clone(), handle.clone()),
@@ -150,7 +153,7 @@ impl Worker {
             has_dir: false,
             is_torn_down: false,
             handler: None,
-            sandbox_pace: Pace::default(),
+            sandbox_pace: RetryBackoff::default(),
             stale_sandboxes: 0,
             admission: network::Admission::default(),
             resize: resize::Resize::default(),
@@ -230,8 +233,8 @@ impl Worker {
     /// If a container was stopped for a changed definition and nothing has failed since: how much longer the
     /// status may wait for its replacement. Upstream stops, pulls and starts between two statuses, so that a new
     /// image alone never makes a pod unready.
-    fn replacement_hold(&self, members: &[Member<'_>]) -> Option<Duration> {
-        let hold = |member: &Member<'_>| {
+    fn replacement_hold(&self, members: &[PodContainer<'_>]) -> Option<Duration> {
+        let hold = |member: &PodContainer<'_>| {
             let run = self.view.latest(member.name()).filter(|run| run.has_exited() && run.stop.is_some())?;
             let has_failed = self.starts.get(member.name()).is_some_and(|starts| starts.waiting.is_some());
             (!has_failed && run.is_outdated(member))
@@ -241,7 +244,7 @@ impl Worker {
     }
 
     /// Takes the next steps; says whether the runtime has changed by them.
-    async fn act(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    async fn act(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         self.check_pod_cidr(pod);
         let lost_sandbox = !self.view.has_ready_sandbox(pod);
         self.stop_marked(pod, members, lost_sandbox);
@@ -289,7 +292,7 @@ impl Worker {
     }
 
     /// Hands the status to the status manager, if it has changed.
-    fn publish(&mut self, pod: &Pod, members: &[Member<'_>], stage: Stage) {
+    fn publish(&mut self, pod: &Pod, members: &[PodContainer<'_>], stage: Stage) {
         let state = self.handle.state().clone();
         let status = self.status(pod, members, &state, stage);
         if let Some(seen) = self.first_seen.take_if(|_| status.phase.as_deref() == Some("Running")) {

@@ -3,7 +3,7 @@
 use skiff_kube::Object;
 use skiff_kube::core::Pod;
 
-use super::{Pace, Worker};
+use super::{RetryBackoff, Worker};
 use crate::Start;
 use crate::job::Job;
 use crate::spec::is_host_network;
@@ -14,7 +14,7 @@ pub(super) struct Admission {
     sandbox: String,
     admitted: bool,
     job: Option<Job<Result<(), String>>>,
-    pace: Pace,
+    pace: RetryBackoff,
 }
 
 impl Worker {

@@ -5,10 +5,10 @@
 use skiff_kube::core::Pod;
 use skiff_kube::pod::spec;
 
-use super::view::{Instance, View};
-use crate::state::{Member, Role};
+use super::view::{ContainerRecord, RuntimePodStatus};
+use crate::state::{PodContainer, Role};
 
-fn restart_policy<'a>(pod: &'a Pod, member: &'a Member<'_>) -> &'a str {
+fn restart_policy<'a>(pod: &'a Pod, member: &'a PodContainer<'_>) -> &'a str {
     match member.role {
         Role::Ephemeral => "Never",
         _ => {
@@ -18,12 +18,12 @@ fn restart_policy<'a>(pod: &'a Pod, member: &'a Member<'_>) -> &'a str {
 }
 
 /// Whether a container that the kubelet kills as unhealthy starts again.
-pub(super) fn restarts_on_failure(pod: &Pod, member: &Member<'_>) -> bool {
+pub(super) fn restarts_on_failure(pod: &Pod, member: &PodContainer<'_>) -> bool {
     restart_policy(pod, member) != "Never"
 }
 
 /// Whether a run that has exited is followed by another in the same sandbox.
-pub(super) fn will_restart(pod: &Pod, member: &Member<'_>, run: &Instance) -> bool {
+pub(super) fn will_restart(pod: &Pod, member: &PodContainer<'_>, run: &ContainerRecord) -> bool {
     let code = run.status.exit_code;
     if run.superseded || run.stop.as_ref().is_some_and(|stop| stop.restart) {
         return true;
@@ -38,13 +38,16 @@ pub(super) fn will_restart(pod: &Pod, member: &Member<'_>, run: &Instance) -> bo
     by_rule || matches!((restart_policy(pod, member), code == 0), ("Always", _) | ("OnFailure", false))
 }
 
-fn with_role<'a, 'p>(members: &'a [Member<'p>], role: Role) -> impl Iterator<Item = &'a Member<'p>> {
+fn with_role<'a, 'p>(
+    members: &'a [PodContainer<'p>],
+    role: Role,
+) -> impl Iterator<Item = &'a PodContainer<'p>> {
     members.iter().filter(move |member| member.role == role)
 }
 
 /// Whether the pod has come to its end by itself; sidecars may still run.
-pub(super) fn has_finished(pod: &Pod, members: &[Member<'_>], view: &View) -> bool {
-    let last_run = |member: &Member<'_>| {
+pub(super) fn has_finished(pod: &Pod, members: &[PodContainer<'_>], view: &RuntimePodStatus) -> bool {
+    let last_run = |member: &PodContainer<'_>| {
         view.latest(member.name()).filter(|run| run.has_exited() && !will_restart(pod, member, run))
     };
     // A new sandbox would run the init containers a second time.
@@ -58,19 +61,25 @@ pub(super) fn has_finished(pod: &Pod, members: &[Member<'_>], view: &View) -> bo
 }
 
 /// The phase of a pod of which something runs or will.
-pub(super) fn live_phase(members: &[Member<'_>], view: &View) -> &'static str {
-    let has_run = |member: &Member<'_>| view.runs(member.name()).any(|run| !run.starting || run.has_exited());
+pub(super) fn live_phase(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> &'static str {
+    let has_run =
+        |member: &PodContainer<'_>| view.runs(member.name()).any(|run| !run.starting || run.has_exited());
     if with_role(members, Role::Regular).all(has_run) { "Running" } else { "Pending" }
 }
 
 /// The phase of a pod of which nothing runs or will.
-pub(super) fn final_phase(members: &[Member<'_>], view: &View) -> &'static str {
-    let succeeded = |member: &Member<'_>| view.latest(member.name()).is_some_and(Instance::has_succeeded);
+pub(super) fn final_phase(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> &'static str {
+    let succeeded =
+        |member: &PodContainer<'_>| view.latest(member.name()).is_some_and(ContainerRecord::has_succeeded);
     if with_role(members, Role::Regular).all(succeeded) { "Succeeded" } else { "Failed" }
 }
 
 /// The containers to start now in the newest sandbox, in their order.
-pub(super) fn to_start<'a, 'p>(pod: &Pod, members: &'a [Member<'p>], view: &View) -> Vec<&'a Member<'p>> {
+pub(super) fn to_start<'a, 'p>(
+    pod: &Pod,
+    members: &'a [PodContainer<'p>],
+    view: &RuntimePodStatus,
+) -> Vec<&'a PodContainer<'p>> {
     // Init containers run once in each sandbox; one that a later container has followed is behind us.
     let reached = members
         .iter()
@@ -79,8 +88,9 @@ pub(super) fn to_start<'a, 'p>(pod: &Pod, members: &'a [Member<'p>], view: &View
     for (at, member) in members.iter().enumerate() {
         let passed = reached.is_some_and(|reached| reached > at);
         let (latest, current) = (view.latest(member.name()), view.current(member.name()));
-        let is_due =
-            |run: Option<&Instance>| run.is_none_or(|run| run.has_exited() && will_restart(pod, member, run));
+        let is_due = |run: Option<&ContainerRecord>| {
+            run.is_none_or(|run| run.has_exited() && will_restart(pod, member, run))
+        };
         let (starts, done) = match member.role {
             Role::Ephemeral => (latest.is_none(), true),
             _ if !initialized => continue,
@@ -110,12 +120,12 @@ pub(super) mod tests {
     use crate::testing::pod;
 
     /// From words such as `a=0` (exited so), `b=run`, `c=up` (started too); `@old` is in an earlier sandbox.
-    pub(in super::super) fn view(runs: &str) -> View {
+    pub(in super::super) fn view(runs: &str) -> RuntimePodStatus {
         let instances = runs.split_whitespace().map(|word| {
             let (word, sandbox) = word.split_once('@').unwrap_or((word, "new"));
             let (name, state) = word.split_once('=').unwrap();
             let metadata = Some(pb::ContainerMetadata { name: name.to_owned(), attempt: 0 });
-            let mut run = Instance { sandbox: Some(sandbox.to_owned()), ..Instance::default() };
+            let mut run = ContainerRecord { sandbox: Some(sandbox.to_owned()), ..ContainerRecord::default() };
             run.status = pb::ContainerStatus {
                 id: name.to_owned(),
                 metadata,
@@ -131,7 +141,7 @@ pub(super) mod tests {
             (run.health.started, run.health.ready) = (state == "up", state == "up");
             run
         });
-        View {
+        RuntimePodStatus {
             sandboxes: vec![Sandbox {
                 id: "new".to_owned(),
                 ready: true,
@@ -139,7 +149,7 @@ pub(super) mod tests {
                 ..Sandbox::default()
             }],
             instances: instances.collect(),
-            ..View::default()
+            ..RuntimePodStatus::default()
         }
     }
 

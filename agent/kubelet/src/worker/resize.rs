@@ -13,7 +13,7 @@ use super::Worker;
 use super::view::Stop;
 use crate::job::blocking;
 use crate::spec::resources::{class, inherited_limits, limit, of_container, pod_limits, request};
-use crate::state::{Member, Role};
+use crate::state::{PodContainer, Role};
 
 const RESIZE_RETRY: Duration = Duration::from_secs(5);
 
@@ -38,13 +38,13 @@ enum ResizeError {
     Cgroup(#[from] skiff_cgroups::Error),
 }
 
-fn differs_in(actuated: &ResourceRequirements, member: &Member<'_>, resource: &str) -> bool {
+fn differs_in(actuated: &ResourceRequirements, member: &PodContainer<'_>, resource: &str) -> bool {
     let amounts = |resources| (request(resources, resource), limit(resources, resource));
     amounts(Some(actuated)) != amounts(member.spec.resources.as_ref())
 }
 
 /// Whether a container is to have other resources than it runs with.
-pub(super) fn differ(actuated: &ResourceRequirements, member: &Member<'_>) -> bool {
+pub(super) fn differ(actuated: &ResourceRequirements, member: &PodContainer<'_>) -> bool {
     differs_in(actuated, member, "cpu") || differs_in(actuated, member, "memory")
 }
 
@@ -63,8 +63,8 @@ impl Worker {
     fn outdated<'a, 'p>(
         &self,
         pod: &Pod,
-        members: &'a [Member<'p>],
-    ) -> Vec<(&'a Member<'p>, String, ResourceRequirements)> {
+        members: &'a [PodContainer<'p>],
+    ) -> Vec<(&'a PodContainer<'p>, String, ResourceRequirements)> {
         let outdated = members.iter().filter(|member| member.role != Role::Ephemeral).filter_map(|member| {
             let run = self.view.latest(member.name()).filter(|run| run.is_running())?;
             let pod_resized = run.inherited.is_some_and(|limits| limits != inherited_limits(pod, member));
@@ -76,7 +76,7 @@ impl Worker {
     }
 
     /// Whether something has yet to get the allocated resources.
-    pub(super) fn is_resizing(&self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    pub(super) fn is_resizing(&self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         let desired = || pod_limits(&self.context.config, pod);
         !self.outdated(pod, members).is_empty()
             || self.resize.cgroup.as_ref().is_some_and(|set| *set != desired())
@@ -86,7 +86,7 @@ impl Worker {
     pub(super) async fn ensure_cgroup(
         &mut self,
         pod: &Pod,
-        members: &[Member<'_>],
+        members: &[PodContainer<'_>],
     ) -> Result<(), skiff_cgroups::Error> {
         if self.is_resizing(pod, members) && !std::mem::replace(&mut self.resize.in_progress, true) {
             self.record_resize(pod, members, "ResizeStarted", "started");
@@ -123,7 +123,7 @@ impl Worker {
     }
 
     /// Says whether it has changed a container.
-    pub(super) async fn resize_containers(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    pub(super) async fn resize_containers(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         let mut changed = false;
         for (member, id, actuated) in self.outdated(pod, members) {
             let mut policies = member
@@ -156,7 +156,7 @@ impl Worker {
     async fn update_container(
         &self,
         pod: &Pod,
-        member: &Member<'_>,
+        member: &PodContainer<'_>,
         id: &str,
         actuated: &ResourceRequirements,
     ) -> Result<(), ResizeError> {
@@ -184,7 +184,7 @@ impl Worker {
         self.wake_in(RESIZE_RETRY);
     }
 
-    fn record_resize(&self, pod: &Pod, members: &[Member<'_>], reason: &str, what: &str) {
+    fn record_resize(&self, pod: &Pod, members: &[PodContainer<'_>], reason: &str, what: &str) {
         let containers = |init: bool| -> Vec<_> {
             let chosen =
                 members.iter().filter(|member| member.role != Role::Ephemeral && member.is_init() == init);

@@ -3,13 +3,13 @@
 //!
 //! Upstream: `ShouldAllContainersRestart` and `getContainersToReset`.
 
-use super::view::{Stop, View};
-use crate::state::{Member, Role};
+use super::view::{RuntimePodStatus, Stop};
+use crate::state::{PodContainer, Role};
 
 const ACTION: &str = "RestartAllContainers";
 
 /// Whether the first rule that matches an exit code restarts all.
-fn triggers(member: &Member<'_>, code: i32) -> bool {
+fn triggers(member: &PodContainer<'_>, code: i32) -> bool {
     let first = member.spec.restart_policy_rules.iter().flatten().find(|rule| {
         rule.exit_codes.as_ref().is_some_and(|codes| {
             codes.values.iter().flatten().any(|value| *value == code) == (codes.operator == "In")
@@ -18,7 +18,7 @@ fn triggers(member: &Member<'_>, code: i32) -> bool {
     first.is_some_and(|rule| rule.action == ACTION)
 }
 
-pub(super) fn has_rule(members: &[Member<'_>]) -> bool {
+pub(super) fn has_rule(members: &[PodContainer<'_>]) -> bool {
     members
         .iter()
         .flat_map(|member| member.spec.restart_policy_rules.iter().flatten())
@@ -26,7 +26,7 @@ pub(super) fn has_rule(members: &[Member<'_>]) -> bool {
 }
 
 /// Supersedes all runs if a container's exit calls for that, and marks them to be stopped. Returns whether one did.
-pub(super) fn apply(members: &[Member<'_>], view: &mut View) -> bool {
+pub(super) fn apply(members: &[PodContainer<'_>], view: &mut RuntimePodStatus) -> bool {
     let triggered = members.iter().any(|member| {
         // One that the kubelet replaces, for a resize or a new image, has not ended by itself.
         let run = view
@@ -66,7 +66,7 @@ mod tests {
             json!({"restartPolicy": "Never", "initContainers": [{"name": "i"}], "containers": containers}),
         );
         let members = members(&pod);
-        let next = |view: &View| {
+        let next = |view: &RuntimePodStatus| {
             to_start(&pod, &members, view).iter().map(|member| member.name()).collect::<String>()
         };
         assert!(!apply(&members, &mut view("i=0 a=0 b=up")) && !apply(&members, &mut view("i=0 a=1 b=up")));

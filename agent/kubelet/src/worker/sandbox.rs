@@ -1,4 +1,4 @@
-//! What a pod needs before its containers: a folder, a cgroup, volumes and a sandbox.
+//! What a pod needs before its containers: a directory, a cgroup, volumes and a sandbox.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -8,15 +8,15 @@ use skiff_kube::Object;
 use skiff_kube::core::Pod;
 use tokio::time::Instant;
 
-use super::{Pace, Worker};
+use super::{RetryBackoff, Worker};
 use crate::job::blocking;
 use crate::spec::{SpecError, is_host_network, sandbox};
-use crate::state::{Member, is_static, remember_static};
+use crate::state::{PodContainer, is_static, remember_static};
 use crate::volumes::History;
 
 impl Worker {
     /// Also keeps the volumes of a running pod current. Says whether containers can start.
-    pub(super) async fn prepare(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    pub(super) async fn prepare(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         let context = self.context.clone();
         let warn = |reason, message: String| context.recorder.warning(&pod.reference(), reason, message);
         if !self.has_dir {
@@ -124,7 +124,7 @@ impl Worker {
         match created.await {
             // One that dies at once, or gets no address, is not replaced at once.
             Ok(_) if attempt > 0 => drop(self.sandbox_pace.failed()),
-            Ok(_) => self.sandbox_pace = Pace::default(),
+            Ok(_) => self.sandbox_pace = RetryBackoff::default(),
             Err(error) => {
                 context.metrics.started_pods_errors.inc();
                 context.recorder.warning(

@@ -12,8 +12,8 @@ use skiff_volumes::Volume;
 use tokio::time::sleep;
 
 use super::supervise::age;
-use super::view::Instance;
-use super::{Blocked, Pace, Waiting, Worker, plan};
+use super::view::ContainerRecord;
+use super::{Blocked, RetryBackoff, Waiting, Worker, plan};
 use crate::images::Wanted;
 use crate::job::{Job, blocking};
 use crate::logs;
@@ -21,7 +21,7 @@ use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
 use crate::spec::large_environment::{self, Permit};
 use crate::spec::{SpecError, describe};
-use crate::state::{Member, Role};
+use crate::state::{PodContainer, Role};
 
 /// The first restart is at once, the second after this long; then the delay doubles.
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub(super) struct Starts {
     pub(super) waiting: Option<Waiting>,
     /// The time from its next end to its next start.
     backoff: Duration,
-    pace: Pace,
+    pace: RetryBackoff,
 }
 
 impl Starts {
@@ -66,7 +66,7 @@ struct Batch {
 
 impl Worker {
     /// Says whether it has created any.
-    pub(super) async fn start_containers(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    pub(super) async fn start_containers(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         let due = plan::to_start(pod, members, &self.view);
         let is_mounted = |image: &str| {
             skiff_kube::pod::spec(pod).volumes.iter().flatten().any(|volume| {
@@ -89,7 +89,7 @@ impl Worker {
             let blocked = self.start(pod, member, &mut batch).await.err();
             let starts = self.starts.entry(member.name().to_owned()).or_default();
             let Some(Blocked { waiting, retry }) = blocked else {
-                (starts.waiting, starts.pace) = (None, Pace::default());
+                (starts.waiting, starts.pace) = (None, RetryBackoff::default());
                 continue;
             };
             starts.waiting = waiting.or(starts.waiting.take());
@@ -101,7 +101,7 @@ impl Worker {
     }
 
     /// The back-off that this start ends, or how long it still lasts.
-    fn check_backoff(&mut self, pod: &Pod, member: &Member<'_>) -> Result<Option<Duration>, Blocked> {
+    fn check_backoff(&mut self, pod: &Pod, member: &PodContainer<'_>) -> Result<Option<Duration>, Blocked> {
         let starts = self.starts.entry(member.name().to_owned()).or_default();
         if let Some(left) = starts.pace.remaining() {
             return Err(Blocked::default().retry_in(left));
@@ -134,7 +134,12 @@ impl Worker {
         Err(Blocked::waiting("CrashLoopBackOff", message).retry_in(left))
     }
 
-    async fn start(&mut self, pod: &Pod, member: &Member<'_>, batch: &mut Batch) -> Result<(), Blocked> {
+    async fn start(
+        &mut self,
+        pod: &Pod,
+        member: &PodContainer<'_>,
+        batch: &mut Batch,
+    ) -> Result<(), Blocked> {
         let backoff = self.check_backoff(pod, member)?;
         let (mut request, mut devices, permit) = self.request(pod, member, batch).await?;
         let cdi_devices = self.add_devices(member.name(), &mut request, &mut devices)?;
@@ -154,11 +159,11 @@ impl Worker {
         let hook = member.spec.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.clone());
         let status = pb::ContainerStatus { id: id.clone(), metadata, ..Default::default() };
         let resources = Some(member.spec.resources.clone().unwrap_or_default());
-        self.view.instances.push(Instance {
+        self.view.instances.push(ContainerRecord {
             status,
             resources,
             starting: hook.is_some(),
-            ..Instance::default()
+            ..ContainerRecord::default()
         });
         if let Some(backoff) = backoff {
             self.starts
@@ -197,7 +202,7 @@ impl Worker {
     fn runtime_refused(
         &mut self,
         pod: &Pod,
-        member: &Member<'_>,
+        member: &PodContainer<'_>,
         reason: &'static str,
         error: &skiff_cri::Error,
     ) -> Blocked {
@@ -209,7 +214,7 @@ impl Worker {
         .retry_in(delay)
     }
 
-    fn refused(&self, pod: &Pod, member: &Member<'_>, reason: &'static str, message: &str) -> Blocked {
+    fn refused(&self, pod: &Pod, member: &PodContainer<'_>, reason: &'static str, message: &str) -> Blocked {
         self.context
             .metrics
             .started_containers_errors
@@ -219,7 +224,7 @@ impl Worker {
         Blocked::waiting(reason, message)
     }
 
-    fn misconfigured(&self, pod: &Pod, member: &Member<'_>, error: &SpecError) -> Blocked {
+    fn misconfigured(&self, pod: &Pod, member: &PodContainer<'_>, error: &SpecError) -> Blocked {
         self.refused(pod, member, "CreateContainerConfigError", &error.to_string()).retry_in(CONFIG_RETRY)
     }
 
@@ -227,7 +232,7 @@ impl Worker {
     async fn request(
         &mut self,
         pod: &Pod,
-        member: &Member<'_>,
+        member: &PodContainer<'_>,
         batch: &mut Batch,
     ) -> Result<(pb::CreateContainerRequest, Vec<pb::Device>, Permit), Blocked> {
         let newest = self.view.sandboxes.first().ok_or_else(Blocked::default)?;
@@ -253,7 +258,7 @@ impl Worker {
         let mut volume_images = HashMap::new();
         for mount in member.spec.volume_mounts.iter().flatten() {
             if let Some(Volume::Image { reference, pull_policy }) = self.volumes.volume(&mount.name) {
-                // An older runtime would mount an empty folder.
+                // An older runtime would mount an empty directory.
                 if !self.context.runtime.borrow().has_image_volumes() {
                     return Err(self.misconfigured(pod, member, &SpecError::Runtime("image volumes")));
                 }
@@ -278,7 +283,7 @@ impl Worker {
                 Some((target, None)) => {
                     return Err(self.misconfigured(pod, member, &SpecError::Target(target.to_owned())));
                 }
-                found => found.and_then(|(_, run)| run).map(Instance::id),
+                found => found.and_then(|(_, run)| run).map(ContainerRecord::id),
             };
         let setting = Setting {
             context: &self.context,
@@ -308,7 +313,7 @@ impl Worker {
     }
 }
 
-fn container_type(member: &Member<'_>) -> &'static str {
+fn container_type(member: &PodContainer<'_>) -> &'static str {
     match member.role {
         Role::Init | Role::Sidecar => "init_container",
         Role::Regular => "container",

@@ -8,11 +8,11 @@ use skiff_kube::meta::Time;
 use skiff_kube::pod::{is_terminal, qos, requests, spec};
 
 use super::conditions::{self, Facts};
-use super::view::{Instance, LOST, SUPERSEDED, View};
+use super::view::{ContainerRecord, LOST, RuntimePodStatus, SUPERSEDED};
 use super::{Waiting, Worker, plan, restart_all};
 use crate::spec::container::status_of_mounts;
 use crate::spec::is_host_network;
-use crate::state::{KillCause, Member, PodState, Role, Stage};
+use crate::state::{KillCause, PodContainer, PodState, Role, Stage};
 
 fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
     (!items.is_empty()).then_some(items)
@@ -57,7 +57,7 @@ impl Worker {
     pub(super) fn status(
         &self,
         pod: &Pod,
-        members: &[Member<'_>],
+        members: &[PodContainer<'_>],
         state: &PodState,
         stage: Stage,
     ) -> PodStatus {
@@ -97,7 +97,7 @@ impl Worker {
             initialized: is_initialized(members, &self.view),
         };
         let of = |roles: &[Role]| {
-            let waiting = |member: &Member<'_>| {
+            let waiting = |member: &PodContainer<'_>| {
                 self.starts.get(member.name()).and_then(|starts| starts.waiting.as_ref())
             };
             let chosen = members.iter().filter(|member| roles.contains(&member.role));
@@ -126,9 +126,9 @@ impl Worker {
 }
 
 /// Whether the regular containers may start, or ever have.
-fn is_initialized(members: &[Member<'_>], view: &View) -> bool {
-    let is_done = |member: &Member<'_>| match (member.role, view.latest(member.name())) {
-        (Role::Init, run) => run.is_some_and(Instance::has_succeeded),
+fn is_initialized(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> bool {
+    let is_done = |member: &PodContainer<'_>| match (member.role, view.latest(member.name())) {
+        (Role::Init, run) => run.is_some_and(ContainerRecord::has_succeeded),
         (Role::Sidecar, run) => run.is_some_and(|run| run.is_running() && run.health.started),
         _ => true,
     };
@@ -139,7 +139,7 @@ fn is_initialized(members: &[Member<'_>], view: &View) -> bool {
 /// What the statuses of a pod's containers follow from.
 struct Report<'a> {
     pod: &'a Pod,
-    view: &'a View,
+    view: &'a RuntimePodStatus,
     /// The scheme of ids.
     runtime: &'a str,
     /// None runs or ever will.
@@ -148,11 +148,11 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn id(&self, run: &Instance) -> Option<String> {
+    fn id(&self, run: &ContainerRecord) -> Option<String> {
         text(run.id()).map(|id| format!("{}://{id}", self.runtime))
     }
 
-    fn terminated(&self, run: &Instance) -> ContainerState {
+    fn terminated(&self, run: &ContainerRecord) -> ContainerState {
         let terminated = ContainerStateTerminated {
             container_id: self.id(run),
             exit_code: run.status.exit_code,
@@ -166,7 +166,7 @@ impl Report<'_> {
     }
 
     /// The state of a container that has never run.
-    fn not_started(&self, member: &Member<'_>, waiting: Option<&Waiting>) -> ContainerState {
+    fn not_started(&self, member: &PodContainer<'_>, waiting: Option<&Waiting>) -> ContainerState {
         if self.stopped && self.initialized {
             let (exit_code, reason, message) = (LOST.0, text(LOST.1), text(LOST.2));
             let terminated = ContainerStateTerminated { exit_code, reason, message, ..Default::default() };
@@ -178,7 +178,7 @@ impl Report<'_> {
         waiting_state(waiting.map_or((usual, ""), |waiting| (waiting.reason, &waiting.message)))
     }
 
-    fn container(&self, member: &Member<'_>, waiting: Option<&Waiting>) -> ContainerStatus {
+    fn container(&self, member: &PodContainer<'_>, waiting: Option<&Waiting>) -> ContainerStatus {
         // Until its postStart hook has ended, a container is not running.
         let mut runs = self.view.runs(member.name()).filter(|run| !run.starting || run.has_exited());
         let (latest, previous) = (runs.next(), runs.next().filter(|run| run.has_exited()));

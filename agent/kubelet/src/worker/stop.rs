@@ -11,13 +11,13 @@ use skiff_kube::{Object, core};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::view::{Instance, Stop};
+use super::view::{ContainerRecord, Stop};
 use super::{RETRY, Worker, plan};
 use crate::context::Context;
 use crate::job::Job;
 use crate::prober::action::{self, Target};
 use crate::spec::grace_period;
-use crate::state::{Member, PodState, Role, Stage, is_static};
+use crate::state::{PodContainer, PodState, Role, Stage, is_static};
 
 /// What a container has between SIGTERM and SIGKILL at least, whatever its hook took.
 const MIN_GRACE: i64 = 2;
@@ -61,8 +61,8 @@ impl Worker {
     fn stopping(
         &self,
         pod: &Pod,
-        members: &[Member<'_>],
-        run: &Instance,
+        members: &[PodContainer<'_>],
+        run: &ContainerRecord,
         message: Option<String>,
     ) -> Stopping {
         match members.iter().find(|member| member.name() == run.name()) {
@@ -85,7 +85,7 @@ impl Worker {
     }
 
     /// Stops the containers of a pod that goes on: those that are marked, and all whose sandbox is lost.
-    pub(super) fn stop_marked(&mut self, pod: &Pod, members: &[Member<'_>], lost_sandbox: bool) {
+    pub(super) fn stop_marked(&mut self, pod: &Pod, members: &[PodContainer<'_>], lost_sandbox: bool) {
         let newest = self.view.sandboxes.first().filter(|_| !lost_sandbox).map(|sandbox| sandbox.id.clone());
         for run in self.view.instances.iter_mut().filter(|run| run.is_running() && run.sandbox != newest) {
             let restart = members
@@ -113,7 +113,7 @@ impl Worker {
     }
 
     /// Takes the next step of: stop the containers, stop the sandbox, report, release, and remove.
-    pub(super) async fn end(&mut self, state: &PodState, members: &[Member<'_>]) -> ControlFlow<()> {
+    pub(super) async fn end(&mut self, state: &PodState, members: &[PodContainer<'_>]) -> ControlFlow<()> {
         let pod = &*state.pod;
         if self.ending.is_none() {
             self.post_start = None;
@@ -148,7 +148,7 @@ impl Worker {
         self.release(state).await
     }
 
-    fn report_end(&mut self, state: &PodState, members: &[Member<'_>]) {
+    fn report_end(&mut self, state: &PodState, members: &[PodContainer<'_>]) {
         let stored = state.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
         let says_running =
             stored.filter_map(|container| container.state.as_ref()).any(|state| state.running.is_some());
@@ -162,7 +162,7 @@ impl Worker {
         self.context.pods.changed.notify_one();
     }
 
-    fn stop_containers(&mut self, state: &PodState, members: &[Member<'_>]) {
+    fn stop_containers(&mut self, state: &PodState, members: &[PodContainer<'_>]) {
         let due = deadline(ending_grace(state));
         let mut ending = self.ending.take().unwrap_or(Ending { deadline: due, job: None, hooked: false });
         if due < ending.deadline {
@@ -172,7 +172,7 @@ impl Worker {
         if ending.job.is_none() && self.view.is_running() {
             let mut running: Vec<_> = self.view.instances.iter().filter(|run| run.is_running()).collect();
             running.sort_by_key(|run| members.iter().position(|member| member.name() == run.name()));
-            let message = |run: &Instance| {
+            let message = |run: &ContainerRecord| {
                 (!ending.hooked && run.stop.is_none()).then(|| format!("Stopping container {}", run.name()))
             };
             let all = running

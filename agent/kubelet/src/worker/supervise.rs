@@ -10,14 +10,14 @@ use skiff_kube::core::Pod;
 use skiff_kube::jiff;
 
 use super::plan::restarts_on_failure;
-use super::view::{Instance, Stop};
+use super::view::{ContainerRecord, Stop};
 use super::{Waiting, Worker};
 use crate::job::blocking;
 use crate::prober::action::Target;
 use crate::prober::{Kind, Prober};
 use crate::spec::container::termination_log;
 use crate::spec::resources::inherited_limits;
-use crate::state::Member;
+use crate::state::PodContainer;
 
 /// The bytes of a termination message: of one container, and of all of a pod.
 const MAX_MESSAGE: usize = 4 << 10;
@@ -33,7 +33,7 @@ pub(super) fn age(nanos: i64) -> Duration {
 }
 
 impl Worker {
-    pub(super) async fn supervise(&mut self, pod: &Pod, members: &[Member<'_>]) {
+    pub(super) async fn supervise(&mut self, pod: &Pod, members: &[PodContainer<'_>]) {
         self.finish_post_start(pod, members);
         let mut instances = std::mem::take(&mut self.view.instances);
         self.probers.retain(|id, _| instances.iter().any(|run| run.id() == id && run.is_running()));
@@ -54,12 +54,12 @@ impl Worker {
         self.view.instances = instances;
     }
 
-    pub(super) fn target(&self, pod: &Pod, member: &Member<'_>, id: &str) -> Target {
+    pub(super) fn target(&self, pod: &Pod, member: &PodContainer<'_>, id: &str) -> Target {
         let ip = self.pod_ips(pod).into_iter().next().unwrap_or_default();
         Target { id: id.to_owned(), ip, container: member.spec.clone().into_owned() }
     }
 
-    fn probe(&mut self, pod: &Pod, member: &Member<'_>, run: &mut Instance) {
+    fn probe(&mut self, pod: &Pod, member: &PodContainer<'_>, run: &mut ContainerRecord) {
         let spec = &member.spec;
         if spec.startup_probe.is_none() && spec.liveness_probe.is_none() && spec.readiness_probe.is_none() {
             (run.health.started, run.health.ready) = (true, true);
@@ -81,7 +81,7 @@ impl Worker {
         run.health = self.probers.get(run.id()).map(Prober::health).unwrap_or_default();
     }
 
-    fn finish_post_start(&mut self, pod: &Pod, members: &[Member<'_>]) {
+    fn finish_post_start(&mut self, pod: &Pod, members: &[PodContainer<'_>]) {
         let Some((id, result)) =
             self.post_start.as_ref().and_then(|(id, hook)| Some((id.clone(), hook.take()?)))
         else {
@@ -99,7 +99,12 @@ impl Worker {
         self.starts.entry(member.name().to_owned()).or_default().waiting = Some(waiting);
     }
 
-    async fn termination_message(&self, member: &Member<'_>, run: &Instance, containers: usize) -> String {
+    async fn termination_message(
+        &self,
+        member: &PodContainer<'_>,
+        run: &ContainerRecord,
+        containers: usize,
+    ) -> String {
         let file = termination_log(&self.context.config, &self.handle.uid, member.name(), run.attempt());
         let mut own = blocking(move || read_end(&file).unwrap_or_default()).await;
         let falls_back = member.spec.termination_message_policy.as_deref() == Some("FallbackToLogsOnError");
@@ -124,7 +129,7 @@ fn read_end(file: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn reason_to_stop(pod: &Pod, member: &Member<'_>, run: &Instance) -> Option<Stop> {
+fn reason_to_stop(pod: &Pod, member: &PodContainer<'_>, run: &ContainerRecord) -> Option<Stop> {
     let on_failure = restarts_on_failure(pod, member);
     let (why, grace, restart) = if run.status.state() == ContainerState::ContainerUnknown {
         ("is in an unknown state".to_owned(), None, on_failure)

@@ -12,7 +12,7 @@ use skiff_kube::meta::Time;
 use crate::prober::Health;
 use crate::spec::container::{HASH, hash};
 use crate::spec::is_host_network;
-use crate::state::{ALL_RESTARTING, Member, Role};
+use crate::state::{ALL_RESTARTING, PodContainer, Role};
 
 /// The end of a container that the runtime has lost.
 pub(super) const LOST: (i32, &str, &str) =
@@ -22,11 +22,11 @@ pub(super) const SUPERSEDED: &str = "RestartingAllContainers";
 const NANOS: i64 = 1_000_000_000;
 
 #[derive(Debug, Default)]
-pub(super) struct View {
+pub(super) struct RuntimePodStatus {
     /// The newest first.
     pub(super) sandboxes: Vec<Sandbox>,
     /// The newest of each name first.
-    pub(super) instances: Vec<Instance>,
+    pub(super) instances: Vec<ContainerRecord>,
     /// The addresses of the newest sandbox that had some.
     pub(super) ips: Vec<String>,
     /// Whether the runtime has been read.
@@ -47,7 +47,7 @@ pub(super) struct Sandbox {
 
 /// One run of a container.
 #[derive(Debug, Default)]
-pub(super) struct Instance {
+pub(super) struct ContainerRecord {
     pub(super) status: pb::ContainerStatus,
     /// The id of its sandbox; `None` for one that is only remembered.
     pub(super) sandbox: Option<String>,
@@ -76,7 +76,7 @@ pub(super) struct Stop {
     pub(super) restart: bool,
 }
 
-impl Instance {
+impl ContainerRecord {
     pub(super) fn id(&self) -> &str {
         &self.status.id
     }
@@ -108,7 +108,7 @@ impl Instance {
     }
 
     /// Whether the container's definition has changed since this run was created.
-    pub(super) fn is_outdated(&self, member: &Member<'_>) -> bool {
+    pub(super) fn is_outdated(&self, member: &PodContainer<'_>) -> bool {
         member.role != Role::Ephemeral && self.status.annotations.get(HASH) != Some(&hash(member))
     }
 
@@ -117,13 +117,13 @@ impl Instance {
         of: &core::ContainerStatus,
         state: &core::ContainerState,
         attempt: u32,
-    ) -> Option<Instance> {
+    ) -> Option<ContainerRecord> {
         let nanos =
             |time: &Option<Time>| time.as_ref().map_or(0, |time| time.0.as_second().saturating_mul(NANOS));
         let id = |id: &Option<String>| {
             id.as_deref().and_then(|id| id.split_once("://")).map_or("", |(_, id)| id).to_owned()
         };
-        let mut instance = Instance::default();
+        let mut instance = ContainerRecord::default();
         let status = &mut instance.status;
         status.metadata = Some(pb::ContainerMetadata { name: of.name.clone(), attempt });
         status.image = Some(pb::ImageSpec { image: of.image.clone(), ..Default::default() });
@@ -156,10 +156,10 @@ impl Instance {
     }
 }
 
-impl View {
+impl RuntimePodStatus {
     /// Starts from the pod's last status, which has what the runtime does not know or has forgotten: readiness,
     /// restart counts, how containers ended.
-    pub(super) fn remembering(status: &PodStatus) -> View {
+    pub(super) fn remembering(status: &PodStatus) -> RuntimePodStatus {
         let lists = [
             &status.init_container_statuses,
             &status.container_statuses,
@@ -168,20 +168,22 @@ impl View {
         let mut instances = Vec::new();
         for container in lists.into_iter().flatten().flatten() {
             let attempt = container.restart_count.max(0).unsigned_abs();
-            let current =
-                container.state.as_ref().and_then(|state| Instance::remembered(container, state, attempt));
+            let current = container
+                .state
+                .as_ref()
+                .and_then(|state| ContainerRecord::remembered(container, state, attempt));
             let attempt = attempt.saturating_sub(current.is_some().into());
             let last = container
                 .last_state
                 .as_ref()
-                .and_then(|state| Instance::remembered(container, state, attempt));
+                .and_then(|state| ContainerRecord::remembered(container, state, attempt));
             instances.extend(current.into_iter().chain(last));
         }
         if skiff_kube::conditions::is_true(&status.conditions, ALL_RESTARTING) {
-            instances.iter_mut().for_each(|run: &mut Instance| run.superseded = true);
+            instances.iter_mut().for_each(|run: &mut ContainerRecord| run.superseded = true);
         }
         let ips = status.pod_ips.iter().flatten().map(|address| address.ip.clone()).collect();
-        View { instances, ips, ..View::default() }
+        RuntimePodStatus { instances, ips, ..RuntimePodStatus::default() }
     }
 
     /// Reads the runtime; asks for the status only of what has changed.
@@ -214,7 +216,7 @@ impl View {
         }
         let mut changed = Vec::new();
         for container in &containers {
-            let is_current = |known: &Instance| {
+            let is_current = |known: &ContainerRecord| {
                 known.id() == container.id && known.sandbox.is_some() && known.status.state == container.state
             };
             if !self.instances.iter().any(is_current) {
@@ -233,7 +235,7 @@ impl View {
         exists: impl Fn(&str) -> bool,
     ) {
         self.instances.retain(|instance| !instance.is_unstarted() || exists(instance.id()));
-        self.instances.iter_mut().filter(|instance| !exists(instance.id())).for_each(Instance::lose);
+        self.instances.iter_mut().filter(|instance| !exists(instance.id())).for_each(ContainerRecord::lose);
         for (mut status, sandbox) in changed {
             // As the runtime reports a container that was running when the power failed.
             if status.state() == ContainerState::ContainerExited
@@ -244,30 +246,32 @@ impl View {
             }
             match self.by_id(&status.id) {
                 Some(known) => (known.status, known.sandbox) = (status, Some(sandbox)),
-                None => {
-                    self.instances.push(Instance { status, sandbox: Some(sandbox), ..Instance::default() })
-                }
+                None => self.instances.push(ContainerRecord {
+                    status,
+                    sandbox: Some(sandbox),
+                    ..ContainerRecord::default()
+                }),
             }
         }
         self.instances.sort_by_key(|instance| Reverse((instance.attempt(), instance.status.created_at)));
         self.is_known = true;
     }
 
-    pub(super) fn by_id(&mut self, id: &str) -> Option<&mut Instance> {
+    pub(super) fn by_id(&mut self, id: &str) -> Option<&mut ContainerRecord> {
         self.instances.iter_mut().find(|instance| instance.id() == id)
     }
 
     /// The runs of a container, the newest first.
-    pub(super) fn runs<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Instance> {
+    pub(super) fn runs<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a ContainerRecord> {
         self.instances.iter().filter(move |instance| instance.name() == name && !instance.is_unstarted())
     }
 
-    pub(super) fn latest(&self, name: &str) -> Option<&Instance> {
+    pub(super) fn latest(&self, name: &str) -> Option<&ContainerRecord> {
         self.runs(name).next()
     }
 
     /// The newest run of a container, if it is in the newest sandbox and not superseded.
-    pub(super) fn current(&self, name: &str) -> Option<&Instance> {
+    pub(super) fn current(&self, name: &str) -> Option<&ContainerRecord> {
         let sandbox = &self.sandboxes.first()?.id;
         self.latest(name)
             .filter(|instance| instance.sandbox.as_ref() == Some(sandbox) && !instance.superseded)
@@ -278,7 +282,7 @@ impl View {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.instances.iter().any(Instance::is_running)
+        self.instances.iter().any(ContainerRecord::is_running)
     }
 
     pub(super) fn has_ready_sandbox(&self, pod: &Pod) -> bool {
@@ -299,7 +303,7 @@ mod tests {
     fn readiness_outlives_a_restart_and_a_container_that_is_gone_has_failed() {
         let running = |name: &str| json!({"name": name, "containerID": format!("x://{name}"), "restartCount": 3, "ready": true, "started": true, "state": {"running": {}}});
         let pod: Pod = object(json!({"status": {"containerStatuses": [running("kept"), running("gone")]}}));
-        let mut view = View::remembering(&pod.status.unwrap());
+        let mut view = RuntimePodStatus::remembering(&pod.status.unwrap());
         let status = pb::ContainerStatus { started_at: 5, ..view.latest("kept").unwrap().status.clone() };
         view.update(vec![(status, "s".to_owned())], |id| id == "kept");
         let (kept, gone) = (view.latest("kept").unwrap(), view.latest("gone").unwrap());

@@ -36,7 +36,7 @@ pub enum CommandError {
     },
 }
 
-/// Finds a program on PATH, or in the sbin folders, which a user's PATH lacks, or among a release's host tools.
+/// Finds a program on PATH, or in the sbin directories, which a user's PATH lacks, or among a release's host tools.
 /// Those come last, since the host's own nft may fail to read what a newer one writes. Blocks.
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();

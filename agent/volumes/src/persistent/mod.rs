@@ -1,7 +1,7 @@
 //! Mounts the volumes whose data outlives the pod: local, hostPath and nfs. Upstream: pkg/volume/{local,hostpath,nfs}.
 //!
 //! Any call may hang on a dead disk or server, so each operation has a thread of its own. All state is in the pod's
-//! folder: a mount counts only once its ready file exists, and one without it is undone and made again.
+//! directory: a mount counts only once its ready file exists, and one without it is undone and made again.
 
 mod device;
 mod local;
@@ -91,7 +91,7 @@ impl MountWarning {
     }
 }
 
-/// Mounts persistent volumes into one pod's folder. [`crate::tear_down`] unmounts them.
+/// Mounts persistent volumes into one pod's directory. [`crate::tear_down`] unmounts them.
 ///
 /// Dropping a call cancels it at its next step. Every call adopts what an earlier one has finished.
 #[derive(Clone)]
@@ -102,7 +102,7 @@ pub struct Mounter {
 }
 
 impl Mounter {
-    /// For the pod whose folder is `pod_dir`, `ROOT/pods/UID`.
+    /// For the pod whose directory is `pod_dir`, `ROOT/pods/UID`.
     pub fn new(pod_dir: PathBuf) -> Self {
         Self { pod_dir, busy: Arc::default() }
     }
@@ -198,7 +198,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// A mount point in a pod's folder.
+/// A mount point in a pod's directory.
 struct Target {
     pod_dir: PathBuf,
     name: String,

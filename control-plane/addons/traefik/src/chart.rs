@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
 use tar::{Builder, Header};
 
-/// A chart of the `charts` folder.
+/// A chart of the `charts` directory.
 macro_rules! embed {
     ($name:literal: $($file:literal),+ $(,)?) => {
         Chart { name: $name, files: &[$(($file, include_str!(concat!("../charts/", $name, "/", $file)))),+] }
@@ -37,7 +37,7 @@ pub const CHART: Chart = embed!("traefik":
 #[derive(Clone, Copy, Debug)]
 pub struct Chart {
     name: &'static str,
-    /// Paths below the chart's folder, with their content.
+    /// Paths below the chart's directory, with their content.
     files: &'static [(&'static str, &'static str)],
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Choice {
 }
 
 /// Maintains one link per endpoint as endpoints are added and removed.
-struct Crew {
+struct ConnectionManager {
     links: Links,
     changed: Arc<Notify>,
     options: Arc<Options>,
@@ -44,7 +44,7 @@ struct Crew {
     tasks: JoinSet<()>,
 }
 
-impl Crew {
+impl ConnectionManager {
     fn set(&mut self, endpoints: &[Endpoint]) {
         while self.tasks.try_join_next().is_some() {}
         let gone = self.running.extract_if(.., |(link, _)| !endpoints.contains(&link.endpoint));
@@ -84,7 +84,7 @@ impl Pool {
     pub(super) fn start(mut endpoints: watch::Receiver<Vec<Endpoint>>, options: Arc<Options>) -> Self {
         let changed = Arc::new(Notify::new());
         let links: Links = Arc::new(RwLock::new(Arc::new([])));
-        let mut crew = Crew {
+        let mut manager = ConnectionManager {
             links: links.clone(),
             changed: changed.clone(),
             options: options.clone(),
@@ -92,9 +92,9 @@ impl Pool {
             tasks: JoinSet::new(),
         };
         let first = endpoints.borrow_and_update().clone();
-        crew.set(&first);
+        manager.set(&first);
         let mut tasks = JoinSet::new();
-        tasks.spawn(crew.follow(endpoints));
+        tasks.spawn(manager.follow(endpoints));
         Pool { links, next: AtomicUsize::new(0), changed, options, _crew: tasks }
     }
 

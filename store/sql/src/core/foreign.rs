@@ -94,7 +94,7 @@ async fn write_compaction(
 
 /// kine went on alone and has compacted revisions that our log never saw: what
 /// happened there is lost, as after a snapshot. The log leaves out an index, so
-/// that every server fills its replica anew.
+/// that every server fills its replica again.
 async fn jump(
     session: &mut dyn Session,
     db: &dyn Database,

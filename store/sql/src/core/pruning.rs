@@ -3,7 +3,7 @@
 //! Its entries are for servers that are behind. They go when every server has had
 //! the time to read them, and earlier where there are more than are worth keeping:
 //! the larger the log is beside the data, the sooner a server that is that far
-//! behind fills its replica anew.
+//! behind fills its replica again.
 
 use std::collections::VecDeque;
 

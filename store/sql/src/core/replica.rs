@@ -19,7 +19,7 @@ use crate::metrics::METRICS;
 /// Entries read at once.
 const PAGE: usize = 32;
 
-/// Where the replica lies in its folder.
+/// Where the replica lies in its directory.
 const SUBFOLDER: &str = "replica";
 
 /// Makes empty engines for a replica.
@@ -32,10 +32,10 @@ pub(crate) struct Engines {
 
 impl Engines {
     /// In a subfolder of `dir` that is emptied; in memory without. One server
-    /// at a time: whoever gives the folder has locked it.
+    /// at a time: whoever gives the directory has locked it.
     ///
     /// # Errors
-    /// The folder cannot be made or emptied.
+    /// The directory cannot be made or emptied.
     pub(crate) fn new(dir: Option<PathBuf>) -> Result<Self> {
         let dir = dir.map(|dir| dir.join(SUBFOLDER));
         if let Some(dir) = &dir {
@@ -113,7 +113,7 @@ pub(crate) async fn follow(core: &Core, session: &mut dyn Session) -> Result<(),
     replica.catch_up(core, session, &head).await
 }
 
-/// Fills the replica anew, once nobody else changes it.
+/// Fills the replica again, once nobody else changes it.
 ///
 /// # Errors
 /// As [`Replica::reload`].
@@ -124,7 +124,7 @@ pub(crate) async fn refill(core: &Core) -> Result<()> {
 /// The right to change the replica.
 pub(crate) struct Replica {
     pub(crate) engines: Engines,
-    /// Applying failed half-way: only filling it anew helps.
+    /// Applying failed half-way: only filling it again helps.
     pub(crate) broken: bool,
     /// Keeps the log until it is caught up with.
     pub(crate) hold: Option<Hold>,
@@ -203,7 +203,7 @@ impl Replica {
         core.applied.send_replace(core.mvcc.applied_index());
     }
 
-    /// Fills the replica anew from the tables. May take minutes: not while
+    /// Fills the replica again from the tables. May take minutes: not while
     /// others wait for a lock in the database.
     ///
     /// # Errors

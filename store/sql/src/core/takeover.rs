@@ -247,7 +247,7 @@ async fn keep_one_compact_row(session: &mut dyn Session) -> Result<(), DbError> 
     Ok(())
 }
 
-/// Names rows anew. Collations pad, so the bytes are compared here.
+/// Names rows again. Collations pad, so the bytes are compared here.
 async fn give_name(session: &mut dyn Session, rename: Rename) -> Result<(), DbError> {
     let sql = format!("SELECT id, {} FROM kine WHERE name = ? AND id >= ? AND id < ?", names::NAME);
     let Rename { from, until, old, new } = rename;

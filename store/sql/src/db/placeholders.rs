@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::{DbError, DbErrorKind, Value};
 
-/// Texts kept; past it the cache starts anew.
+/// Texts kept; past it the cache starts again.
 const MAX_CACHED: usize = 512;
 
 /// A NULL argument is bit n of a mask, so longer lists are cached without NULLs

@@ -10,10 +10,10 @@ const NO_PORT: u16 = 0;
 /// The most hosts tried.
 const MAX_HOSTS: usize = 16;
 
-/// One server: a host name or address, or the folder of a socket.
+/// One server: a host name or address, or the directory of a socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostgresHost {
-    /// A name, an address without brackets, a folder beginning with `/`, or an abstract socket beginning
+    /// A name, an address without brackets, a directory beginning with `/`, or an abstract socket beginning
     /// with `@`.
     pub host: String,
     /// Its port, which also names the socket's file.

@@ -22,14 +22,14 @@ pub enum Synchronous {
     /// Every commit. The default here: etcd never loses what it acknowledged,
     /// so neither may this.
     Full,
-    /// Every commit, and the folder's entries too.
+    /// Every commit, and the directory's entries too.
     Extra,
 }
 
 /// A SQLite file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SqliteEndpoint {
-    /// The database's file; its folder is created where it is missing.
+    /// The database's file; its directory is created where it is missing.
     pub path: PathBuf,
     /// How long a statement waits for another process's transaction.
     pub busy_timeout: Duration,

@@ -3,7 +3,7 @@
 //! kine draws ids from the table's counter, and some of them late: an id that is
 //! left out is waited for, for a while. What kine compacts is gone at once: pages
 //! are read in one state of the database together with how far that has come,
-//! and all is read anew where it came further than this replica.
+//! and all is read again where it came further than this replica.
 
 use std::path::PathBuf;
 use std::sync::Arc;

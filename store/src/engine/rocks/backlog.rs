@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rocksdb::DB;
 use rocksdb::properties::{ESTIMATE_PENDING_COMPACTION_BYTES, NUM_IMMUTABLE_MEM_TABLE, num_files_at_level};
 
-use super::priority::{BACKGROUND, Hurry};
+use super::priority::{BACKGROUND, PriorityGuard};
 use super::property;
 use crate::engine::Cf;
 
@@ -22,7 +22,7 @@ const BYTES: u64 = 1 << 30;
 #[derive(Default)]
 pub(super) struct Backlog {
     looked: Option<Instant>,
-    hurry: Option<Hurry<'static>>,
+    hurry: Option<PriorityGuard<'static>>,
 }
 
 impl Backlog {

@@ -2,7 +2,7 @@
 //!
 //! At the priority of everybody else each takes a whole core for tenths of a second: half of a small machine. At a
 //! lower one they starve beside busy programs, until writes have to wait. So they have the lower one unless somebody
-//! is in a [`Hurry`]. Linux lets a thread rise again only with `CAP_SYS_NICE` or enough of `RLIMIT_NICE`
+//! holds a [`PriorityGuard`]. Linux lets a thread rise again only with `CAP_SYS_NICE` or enough of `RLIMIT_NICE`
 //! (setpriority(2)): without these nothing is lowered.
 
 use std::fs;
@@ -41,7 +41,7 @@ struct State {
 
 /// While there is one, the threads have the priority of everybody else.
 #[must_use]
-pub(super) struct Hurry<'a>(&'a Priority);
+pub(super) struct PriorityGuard<'a>(&'a Priority);
 
 impl Priority {
     fn of(name: &'static str) -> Self {
@@ -55,11 +55,11 @@ impl Priority {
     }
 
     /// When the last hurry ends, the threads that are there by then stand back.
-    pub(super) fn hurry(&self) -> Hurry<'_> {
+    pub(super) fn hurry(&self) -> PriorityGuard<'_> {
         let mut state = self.state.lock();
         state.hurries += 1;
         self.set(&std::mem::take(&mut state.lowered), 0);
-        Hurry(self)
+        PriorityGuard(self)
     }
 
     /// Calls `wait`, and hurries once that has taken longer than `patience`.
@@ -108,7 +108,7 @@ impl Priority {
     }
 }
 
-impl Drop for Hurry<'_> {
+impl Drop for PriorityGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.hurries -= 1;

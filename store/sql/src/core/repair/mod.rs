@@ -20,7 +20,7 @@ use skiff_store::{Error, Result};
 use super::store_error;
 use crate::db::{Database, DbError, DialectKind, Row, Session, Value};
 
-/// How long one statement may take: some build a large table anew, or wait for
+/// How long one statement may take: some build a large table again, or wait for
 /// a transaction of a kine that runs.
 const LIMIT: Duration = Duration::from_secs(6 * 3600);
 

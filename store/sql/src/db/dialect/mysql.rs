@@ -73,7 +73,7 @@ impl Dialect for Mysql {
     }
 
     /// InnoDB takes freed pages again by itself; giving them to the system means to
-    /// build the table anew.
+    /// build the table again.
     fn defragment_sql(&self, tables: &[&str]) -> Vec<String> {
         tables.iter().map(|table| format!("ALTER TABLE {table} ENGINE=InnoDB")).collect()
     }
