@@ -17,7 +17,7 @@ use crate::load::{Plan, Workload, fill, run};
 
 const PREFIX: &str = "many/";
 /// How long a snapshot may take to be restored.
-const PATIENCE: Duration = Duration::from_secs(600);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 /// Saving and restoring: in etcd's form, and in a peer's own.
 static SNAPSHOTS: [[&Row; 2]; 2] = [[&SAVE, &RESTORE], [&SAVE_NATIVE, &RESTORE_NATIVE]];
 
@@ -96,7 +96,7 @@ impl Visit<'_> {
         let command = self.peer.restore(snapshot, &snapshot.with_extension("restored"))?;
         let mut command = tokio::process::Command::from(command);
         let begun = Instant::now();
-        let output = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await;
+        let output = tokio::time::timeout(COMMAND_TIMEOUT, command.kill_on_drop(true).output()).await;
         let output = output
             .map_err(|_| "timed out waiting for the tool to exit")?
             .map_err(|e| format!("failed to run: {e}"))?;

@@ -20,7 +20,7 @@ const BEFORE: Duration = Duration::from_millis(200);
 const AFTER: Duration = Duration::from_secs(1);
 /// Writes must succeed again for this long.
 const QUIET: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Visit<'_> {
     /// Measures both.
@@ -52,8 +52,10 @@ impl Visit<'_> {
         prober.probe_until(gone + AFTER).await;
         // One that was asked to stop may lead for a while.
         while cluster.servers[leader].runs() || prober.since_last() > QUIET {
-            if gone.elapsed() > PATIENCE {
-                return Err(format!("no write succeeded within {PATIENCE:?} after the leader was {what}"));
+            if gone.elapsed() > FAILOVER_TIMEOUT {
+                return Err(format!(
+                    "no write succeeded within {FAILOVER_TIMEOUT:?} after the leader was {what}"
+                ));
             }
             prober.probe_until(Instant::now() + QUIET).await;
         }

@@ -14,7 +14,7 @@ use super::syncs;
 use crate::client::{Access, Address, Connection, Method};
 
 /// How long a server may take to start or to end.
-const PATIENCE: Duration = Duration::from_secs(120);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(2);
 /// Lines of a server's log that tell why it failed.
 const TOLD_LINES: usize = 5;
@@ -63,7 +63,7 @@ impl Server {
 
     /// Waits until it answers a linearizable read.
     pub(super) async fn ready(&mut self) -> Result<(), String> {
-        let (deadline, access) = (Instant::now() + PATIENCE, self.access());
+        let (deadline, access) = (Instant::now() + SERVER_TIMEOUT, self.access());
         loop {
             if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
                 return Err(format!("{} exited with {status}: {}", self.peer.name, self.told()));
@@ -92,7 +92,7 @@ impl Server {
     /// Ends it, and waits for its end.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
         self.signal(Signal::TERM)?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + SERVER_TIMEOUT;
         while let Some(child) = self.child.as_mut() {
             if child.try_wait().map_err(|e| e.to_string())?.is_some() {
                 self.child = None;

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// How long nothing may come while events are missing.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Events that came, and that are to come.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Audience {
     pub(super) async fn keep_up(&self, spared: u64) {
         loop {
             let progress = self.progress.notified();
-            if self.missing(spared) == 0 || timeout(PATIENCE, progress).await.is_err() {
+            if self.missing(spared) == 0 || timeout(PROGRESS_TIMEOUT, progress).await.is_err() {
                 return;
             }
         }

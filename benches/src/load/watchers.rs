@@ -15,7 +15,7 @@ use super::worker::Setting;
 use crate::client::{Access, Failure, Link, Method, Stream};
 
 /// How long a watch may take to begin.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Watches that have begun, and nobody listens to yet.
 pub(super) struct Opened(Vec<Stream>);
@@ -86,7 +86,7 @@ async fn begin(setting: &Setting, link: &Arc<Link>, count: usize) -> Result<Stre
         stream.send(&request)?;
     }
     for _ in 0..count {
-        let answer = stream.next_within::<pb::WatchResponse>(PATIENCE).await?;
+        let answer = stream.next_within::<pb::WatchResponse>(RESPONSE_TIMEOUT).await?;
         if !answer.is_some_and(|answer| answer.created && !answer.canceled) {
             return Err(Failure::Odd("the server did not create the watch"));
         }

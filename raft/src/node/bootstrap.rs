@@ -17,7 +17,7 @@ use crate::peer::{PeerClient, Request};
 use crate::types::MemberNode;
 
 /// How long one peer may take to describe its cluster.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who this member is, and what to do to start.
 pub(crate) struct Bootstrap {
@@ -128,7 +128,7 @@ async fn ask_others(config: &NodeConfig, peers: &dyn PeerClient) -> Vec<ClusterI
     let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
     let asked = others.flat_map(|(_, urls)| urls).map(|url| {
         let ask = Ask::ClusterInfo(ClusterInfo { linearizable: false });
-        peers.call_url(url, Request { ask: Some(ask) }, PATIENCE)
+        peers.call_url(url, Request { ask: Some(ask) }, PEER_TIMEOUT)
     });
     let answers = futures::future::join_all(asked).await.into_iter().flatten();
     let told = answers.filter_map(|reply| match reply.answer {
@@ -183,7 +183,7 @@ async fn ask_anyone(config: &NodeConfig, peers: &dyn PeerClient) -> Result<Clust
             }
             for url in urls {
                 let ask = Ask::ClusterInfo(ClusterInfo { linearizable });
-                match peers.call_url(url, Request { ask: Some(ask) }, PATIENCE).await {
+                match peers.call_url(url, Request { ask: Some(ask) }, PEER_TIMEOUT).await {
                     Ok(reply) => match reply.answer {
                         Some(Answer::ClusterInfo(info)) => return Ok(info),
                         other => last = format!("{url}: {other:?}"),

@@ -22,7 +22,7 @@ use crate::types::MemberNode;
 /// Pause between two attempts: there may be no leader yet.
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long a member may take to tell where the others are.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Sees to it that the others reach this member at these URLs; answers those of before
@@ -86,7 +86,7 @@ async fn others(core: &Core) -> BTreeMap<u64, MemberNode> {
     let mut known: BTreeMap<u64, MemberNode> = known.map(|(id, node)| (*id, node.clone())).collect();
     let asked = known.iter().map(|(id, node)| {
         let request = Request { ask: Some(Ask::ClusterInfo(ClusterInfo { linearizable: false })) };
-        core.peers.call(*id, node, request, PATIENCE)
+        core.peers.call(*id, node, request, PEER_TIMEOUT)
     });
     let answers = futures::future::join_all(asked).await;
     let told = answers.into_iter().flatten().filter_map(|reply| match reply.answer {

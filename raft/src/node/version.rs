@@ -12,7 +12,7 @@ use crate::pb::skiff::raft::v1::{MemberStatus, reply::Answer, request::Ask};
 /// How often the members' versions are looked at.
 const TICK: Duration = Duration::from_secs(5);
 /// How long to wait for a member's answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Major and minor of "3.6.0", "3.6" or "v3.6.0"; `None` if it is no version.
 pub(crate) fn parse(text: &str) -> Option<(u32, u32)> {
@@ -50,7 +50,7 @@ async fn decide(core: &Arc<Core>, skew: &mut SkewMonitor) {
     let others: Vec<u64> = core.membership().voter_ids().filter(|id| *id != core.member_id).collect();
     let asked = others.into_iter().map(|id| async move {
         let sent = core.clock.since_epoch();
-        let answer = core.call(id, Ask::MemberStatus(MemberStatus {}), PATIENCE).await;
+        let answer = core.call(id, Ask::MemberStatus(MemberStatus {}), PEER_TIMEOUT).await;
         (id, answer, sent, core.clock.since_epoch())
     });
     let answers = futures::future::join_all(asked).await;

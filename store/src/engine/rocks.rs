@@ -65,7 +65,7 @@ const STALL_PAUSE: Duration = Duration::from_millis(2);
 /// After how many failures in the background, one a second, such a write fails.
 const FAILURES_WHILE_BEHIND: u64 = 5;
 /// How long a flush that was asked for stands back for requests: mostly only the purging of the log waits for it.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_PRIORITY_DELAY: Duration = Duration::from_secs(2);
 
 /// An [`Engine`] over RocksDB.
 pub struct RocksEngine {
@@ -258,7 +258,7 @@ impl Engine for RocksEngine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let flush = || self.db.flush_cfs_opt(&families, &options);
-        BACKGROUND.hurry_after(FLUSH_PATIENCE, flush).map_err(|e| self.or_failure(error("flush", e)))
+        BACKGROUND.hurry_after(FLUSH_PRIORITY_DELAY, flush).map_err(|e| self.or_failure(error("flush", e)))
     }
 
     /// Every flush asked for after a full disk takes a second of RocksDB's recovery, so none may be while this fails.

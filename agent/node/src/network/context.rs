@@ -29,7 +29,7 @@ pub(super) struct Context {
     pub(super) node_name: String,
     pub(super) node_ips: Vec<IpAddr>,
     pub(super) external_ips: Vec<IpAddr>,
-    /// The command line, and the agent's directory.
+    /// The flags, and the agent's directory.
     pub(super) options: Arc<Options>,
     pub(super) cluster: Cluster,
     /// `None` with `--flannel-backend=none`.

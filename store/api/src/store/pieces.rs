@@ -12,7 +12,7 @@ use crate::error::{Error, NodeError, Result};
 
 /// How long a chunk may stay unread. Until then its source state is pinned, including everything
 /// deleted since.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A stream of items that may end with an error.
 pub type Pieces<T> = Pin<Box<dyn Stream<Item = Result<T>> + Send>>;
@@ -50,7 +50,7 @@ where
             made.map_err(|error| Error::Other(format!("failed to build a response chunk: {error}")))?;
         let Some(item) = item else { return Ok(()) };
         items = rest;
-        match timeout(PATIENCE, sender.reserve()).await {
+        match timeout(SEND_TIMEOUT, sender.reserve()).await {
             Ok(Ok(room)) => room.send(item),
             // The reader is gone.
             Ok(Err(_)) => return Ok(()),
@@ -82,7 +82,7 @@ mod tests {
     async fn whoever_reads_nothing_is_waited_for_in_vain() {
         let mut slow = pieces((0..).map(Ok));
         assert_eq!(slow.next().await.unwrap().unwrap(), 0);
-        tokio::time::sleep(2 * PATIENCE).await;
+        tokio::time::sleep(2 * SEND_TIMEOUT).await;
         assert!(slow.next().await.unwrap().is_ok(), "it was ready");
         assert!(matches!(slow.next().await, Some(Err(Error::Node(NodeError::Timeout)))));
         assert!(slow.next().await.is_none());
