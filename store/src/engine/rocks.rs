@@ -29,6 +29,7 @@ mod backlog;
 mod full_disk;
 mod load;
 mod manifest;
+mod memory;
 mod mirror;
 mod options;
 mod priority;
@@ -75,6 +76,7 @@ pub struct RocksEngine {
     options: RocksOptions,
     // Behind `db`: its hurry lasts until that is closed.
     backlog: Mutex<Backlog>,
+    memory: memory::MemoryReporter,
 }
 
 impl RocksEngine {
@@ -121,6 +123,7 @@ impl RocksEngine {
             write,
             options: options.clone(),
             backlog: Mutex::new(backlog),
+            memory: Default::default(),
         })
     }
 
@@ -194,6 +197,7 @@ impl RocksEngine {
     /// One attempt, which does not wait.
     fn try_write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         self.backlog.lock().look(&self.db);
+        self.memory.report_if_due(&self.db);
         self.db.write_opt(batch, &self.write)
     }
 

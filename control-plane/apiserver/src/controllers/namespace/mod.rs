@@ -262,7 +262,7 @@ impl ApiServer {
             .map(|(_, name)| (name, String::new()))
             .collect();
         for stored in &listed.objects {
-            content.push((stored.name(), object::text(&stored.value()?, "metadata.uid").to_owned()));
+            content.push((stored.name(), stored.uid().to_owned()));
         }
         for (name, uid) in content {
             let options =
