@@ -14,6 +14,19 @@ use crate::Fault;
 /// An address of no network card.
 const NOBODY: &str = "02:00:00:00:00:01";
 
+/// A script that waits until the links of its network pass packets and its IPv6 addresses receive them. The kernel does
+/// both from work queues after `ip` has returned, also with `nodad`, and drops a datagram that comes earlier.
+pub const AWAIT_NETWORK: &str = r#"
+    ready() {
+        ! ip -o link show up | grep -q NO-CARRIER || return 1
+        routes=$(ip -6 route show table local)
+        for address in $(ip -6 -o address show nodad | sed 's/.*inet6 //; s,/.*,,'); do
+            case $routes in *"local $address "*) ;; *) return 1 ;; esac
+        done
+    }
+    for _ in $(seq 2400); do ! ready || exit 0; sleep 0.05; done
+    ip address; exit 1"#;
+
 /// A process that keeps namespaces alive, until its input ends: with the test at the latest.
 #[derive(Debug)]
 struct Anchor(Child);

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::time::Instant;
 
-use skiff_test_support::hosts::{Bridge, Host};
+use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host};
 
 use super::*;
 use crate::listen::{self, Listener};
@@ -18,6 +18,9 @@ fn node_and_pod(bridge: &Bridge) -> (Host, Host) {
     let script = "ip address add 10.42.0.2/24 dev eth0; ip address add fd42::2/64 dev eth0 nodad
         ip route add 10.43.0.0/16 via 10.42.0.1; ip route add fd43::/112 via fd42::1";
     pod.script(script).unwrap();
+    for host in [&node, &pod] {
+        host.script(AWAIT_NETWORK).unwrap();
+    }
     (node, pod)
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::{Object, Task};
-use skiff_test_support::hosts::{Bridge, Host, done};
+use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host, done};
 
 use super::server::Server;
 use crate::{Config, Controller, Start};
@@ -178,7 +178,8 @@ impl Node {
     /// The network of a pod with the [`addresses`] of a number.
     pub(super) fn sandbox(&self, number: u8) -> Host {
         let host = self.bridge.host(number).unwrap();
-        host.script(&format!("ip address add fd77::{number}/64 dev eth0 nodad")).unwrap();
+        host.script(&format!("ip address add fd77::{number}/64 dev eth0 nodad{AWAIT_NETWORK}")).unwrap();
+        sh(AWAIT_NETWORK);
         host
     }
 

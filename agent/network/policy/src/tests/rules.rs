@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 
 use serde_json::{Value, json};
-use skiff_test_support::hosts::Host;
+use skiff_test_support::hosts::{AWAIT_NETWORK, Host};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::node::{
@@ -71,11 +71,11 @@ async fn link_local_and_broadcast_addresses_are_no_way_around() {
     let node = Node::new();
     let [web, other] = [1, 2].map(|number| node.sandbox(number));
     let link_local = |host: &Host, last: u16| {
-        host.script(&format!("ip address add fe80::{last}/64 dev eth0 nodad")).unwrap();
+        host.script(&format!("ip address add fe80::{last}/64 dev eth0 nodad{AWAIT_NETWORK}")).unwrap();
         host.script("ip -o link show eth0").unwrap().split(':').next().unwrap().parse::<u32>().unwrap()
     };
     let scopes = [link_local(&web, 1), link_local(&other, 2)];
-    sh("ip address add fe80::254/64 dev br0 nodad");
+    sh(&format!("ip address add fe80::254/64 dev br0 nodad{AWAIT_NETWORK}"));
     let scoped = |text: &str, scope| SocketAddr::from(SocketAddrV6::new(text.parse().unwrap(), 9, 0, scope));
     let paths = [
         (&other, Some(&web), scoped("fe80::1", scopes[1])),

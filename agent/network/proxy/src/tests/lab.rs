@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use skiff_test_support::hosts::{Bridge, Host};
+use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host};
 
 use super::sh;
 use crate::route::Protocol;
@@ -58,6 +58,10 @@ impl Lab {
         let routes =
             "ip route replace default via 10.42.0.1; ip -6 route add default via fd42::1 src fd42::2";
         pod.script(&format!("ip -4 address flush dev eth0\n{}\n{routes}", addresses.join("\n"))).unwrap();
+        sh(AWAIT_NETWORK);
+        for host in [&client, &pod] {
+            host.script(AWAIT_NETWORK).unwrap();
+        }
         for n in ENDPOINTS {
             for address in [format!("10.42.0.{n}:8080"), format!("[fd42::{n}]:8080")] {
                 pod.inside(|| serve(n, address.parse().unwrap())).unwrap();
