@@ -124,14 +124,13 @@ impl Dispatcher<'_> {
 
     async fn add(&mut self, pod: Arc<Pod>) {
         let context = self.context;
-        let is_static = is_static(&pod);
         // The predecessor of a static pod has its ports and files until it has ended.
-        if is_static
+        if is_static(&pod)
             && context.pods.all().iter().any(|other| other.key == pod.key() && is_static(&other.pod()))
         {
             return;
         }
-        let status = match is_static {
+        let status = match is_static(&pod) {
             true => mirror::of(self.informer, &pod)
                 .filter(|mirror| !is_terminal(mirror))
                 .and_then(|m| m.status.clone()),
@@ -142,7 +141,7 @@ impl Dispatcher<'_> {
         let handle = PodHandle::new(pod.clone(), status);
         if needs_admission {
             let node = context.node.borrow().clone();
-            if node.is_none() && !is_static {
+            if node.is_none() && !is_static(&pod) {
                 return;
             }
             if let Err(rejection) = self.admit(&pod, node).await {
