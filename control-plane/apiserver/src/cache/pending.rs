@@ -178,6 +178,12 @@ mod tests {
     }
 
     #[test]
+    fn a_float_is_read_as_it_was_written() {
+        let float = json!(6.365_985_487_985_346_4e-9);
+        assert_eq!(serde_json::from_str::<Value>(&float.to_string()).unwrap(), float);
+    }
+
+    #[test]
     fn writes_without_an_event_are_bounded() {
         let maps = Registry::builtin().get("", "v1", "configmaps").unwrap().clone();
         for (size, kept) in [(1, MAX_WRITES), (MAX_BYTES / 4, 3)] {
