@@ -1,13 +1,7 @@
 //! `skiff takeover`: turns a stopped K3s server or agent into Skiff's, and leaves K3s's files as they are.
 //!
-//! * `k3s`: K3s's settings, from its config files and its systemd unit.
-//! * `config`: Skiff's config file.
-//! * `run`: the steps; `notes`: what they announce.
-//! * `remove`: the later removal of K3s.
+//! [`skiff_takeover`] does the work. `run` calls its steps and prints the report; `remove` is `--remove-k3s`.
 
-mod config;
-mod k3s;
-mod notes;
 mod remove;
 mod run;
 
@@ -15,6 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
+use skiff_takeover::Options;
 use skiff_telemetry::logging::{self, LogOptions};
 
 use crate::cli::server::CONFIG_FILE;
@@ -80,6 +75,21 @@ struct TakeoverArgs {
     /// Read and convert everything, but keep nothing
     #[arg(long)]
     dry_run: bool,
+}
+
+impl TakeoverArgs {
+    fn into_options(self) -> Result<Options, String> {
+        let absolute = |path: PathBuf| {
+            std::path::absolute(&path).map_err(|error| format!("{}: {error}", path.display()))
+        };
+        let mut options = Options::default();
+        (options.data_dir, options.config) = (absolute(self.data_dir)?, absolute(self.config)?);
+        (options.from, options.token, options.token_file) = (self.from, self.token, self.token_file);
+        (options.k3s_config, options.k3s_unit, options.set) = (self.k3s_config, self.k3s_unit, self.set);
+        (options.datastore_endpoint, options.server) = (self.datastore_endpoint, self.server);
+        options.scratch_dir = self.scratch_dir;
+        Ok(options)
+    }
 }
 
 /// The command, for parsing, completion and manual pages.

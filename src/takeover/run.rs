@@ -8,52 +8,60 @@ use skiff_control_plane::layout::Layout;
 use skiff_files::try_blocking;
 use skiff_store_tools::etcdutl::ScratchDir;
 use skiff_takeover::manifests::UserFiles;
-use skiff_takeover::{Cluster, Error, Report, Target, is_empty};
+use skiff_takeover::{
+    Cluster, Commands, ConfigFile, Error, K3s, Options, Report, Target, invalid_settings, is_empty,
+};
 
-use super::config::ConfigFile;
-use super::k3s::{K3s, invalid};
-use super::{TakeoverArgs, notes, remove};
+use super::{TakeoverArgs, remove};
 use crate::agent;
+use crate::cli::agent::AGENT;
+use crate::cli::server::SERVER;
 use crate::process;
+use crate::server::config::secret;
 use crate::server::takeover::NewServer;
 
 /// The most keys that a line of the report names.
 const MAX_NAMED: usize = 10;
 
-pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
-    for path in [&mut args.data_dir, &mut args.config] {
-        *path = std::path::absolute(&*path).map_err(|error| format!("{}: {error}", path.display()))?;
-    }
-    let k3s = K3s::read(&args)?;
-    let joins = k3s.is_agent || args.settings_only || args.server.is_some();
-    if joins && !k3s.is_agent && args.server.is_none() && args.datastore_endpoint.is_none() {
+pub(super) async fn run(args: TakeoverArgs) -> Result<(), String> {
+    let TakeoverArgs { dry_run, settings_only, remove_k3s, .. } = args;
+    let options = args.into_options()?;
+    let commands = Commands {
+        server: &SERVER,
+        agent: &AGENT,
+        token: |settings| secret(settings, "token").ok().flatten(),
+    };
+    let k3s = K3s::read(&options, &commands)?;
+    let joins = k3s.is_agent || settings_only || options.server.is_some();
+    if joins && !k3s.is_agent && options.server.is_none() && options.datastore_endpoint.is_none() {
         return Err(
             "--settings-only needs --server or --datastore-endpoint: those of the cluster to join".to_owned()
         );
     }
-    k3s.check_apart(&args)?;
-    if args.remove_k3s {
-        return remove::run(&args, k3s);
+    k3s.check_apart(&options)?;
+    if remove_k3s {
+        return remove::run(&options, k3s, dry_run);
     }
-    Target::check(&args.data_dir, &args.config)?;
-    let source = (!joins).then(|| k3s.source(args.from.as_deref())).transpose()?;
-    let work_dir = files::folder_of(&Layout::new(&args.data_dir).unfinished_takeover()).to_owned();
-    let lock = (!args.dry_run).then(|| process::lock_dir("takeover directory", &work_dir)).transpose()?;
-    let parent = args.scratch_dir.as_deref().or(lock.as_ref().map(|_| work_dir.as_path()));
+    Target::check(&options.data_dir, &options.config)?;
+    let source = (!joins).then(|| k3s.source(options.from.as_deref())).transpose()?;
+    let work_dir = files::folder_of(&Layout::new(&options.data_dir).unfinished_takeover()).to_owned();
+    let lock = (!dry_run).then(|| process::lock_dir("takeover directory", &work_dir)).transpose()?;
+    let parent = options.scratch_dir.as_deref().or(lock.as_ref().map(|_| work_dir.as_path()));
     let temporary = ScratchDir::new(parent).map_err(|error| error.to_string())?;
     // The copies contain Secrets and keys.
     let scratch = temporary.path().join("private");
     files::make_dir(&scratch)?;
 
-    let mut config = ConfigFile::new(&k3s, &args, joins)?;
+    let mut config = ConfigFile::new(&k3s, &options, joins)?;
     let user_files = UserFiles::find(&k3s.data_dir).map_err(|error| error.to_string())?;
     if user_files.skipped().contains("coredns") {
         config.keep_coredns();
     }
     let mut cluster = None;
     if let Some(source) = &source {
-        let server = NewServer::new(&config.settings(&scratch)?).map_err(|problem| invalid(&problem))?;
-        let (passwords, keys) = (k3s.passwords(&args)?, server.encryption_config()?);
+        let server =
+            NewServer::new(&config.settings(&scratch)?).map_err(|problem| invalid_settings(&problem))?;
+        let (passwords, keys) = (k3s.passwords(&options)?, server.encryption_config()?);
         println!("Reading {source}");
         let failed = |error: Error| format!("{source}: {error}");
         let replica = source.read(&scratch).await.map_err(failed)?;
@@ -61,21 +69,21 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
         config.complete(&cluster.insert(converted.map_err(failed)?).survey);
     }
     config.keep_storage_path();
-    let mut written = host_files(&k3s, &args, &mut config, &scratch)?;
+    let mut written = host_files(&k3s, &options, &mut config, &scratch)?;
     let settings = config.settings(&scratch)?;
     let server = match k3s.is_agent {
         true => agent::check_settings(&settings).map(|()| None),
         false => NewServer::new(&settings).map(Some),
     };
-    let server = server.map_err(|problem| invalid(&problem))?;
+    let server = server.map_err(|problem| invalid_settings(&problem))?;
 
     // Again, under the lock: reading may have taken long.
-    let target = Target::check(&args.data_dir, &args.config)?;
+    let target = Target::check(&options.data_dir, &options.config)?;
     written.iter().try_for_each(|(path, contents)| target.check_file(path, contents))?;
     for name in user_files.paths() {
-        target.check_copy(&k3s.data_dir.join(name), &args.data_dir.join(name))?;
+        target.check_copy(&k3s.data_dir.join(name), &options.data_dir.join(name))?;
     }
-    written.push((args.config.clone(), config.text().into_bytes()));
+    written.push((options.config.clone(), config.text().into_bytes()));
     let mut places: Vec<String> = written.iter().map(|(path, _)| path.display().to_string()).collect();
     if let Some(database) = server.as_ref().and_then(NewServer::datastore).filter(|_| !joins) {
         let is_free = target.has_written(&database.to_string())
@@ -96,17 +104,21 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
     );
     let mut notes =
         [&k3s.notes[..], &config.notes, server.as_ref().map_or(&[], NewServer::warnings)].concat();
-    notes.extend(notes::of(&k3s.data_dir, &user_files, cluster.as_ref().map(|cluster| &cluster.survey)));
+    notes.extend(skiff_takeover::notes(
+        &k3s.data_dir,
+        &user_files,
+        cluster.as_ref().map(|cluster| &cluster.survey),
+    ));
     notes.sort();
     notes.dedup();
     notes.iter().for_each(|note| println!("Note: {note}"));
-    if args.dry_run {
+    if dry_run {
         println!("This was a dry run: nothing was changed.");
         return Ok(());
     }
 
     let (from, to, snapshot) =
-        (k3s.data_dir.clone(), args.data_dir.clone(), cluster.as_ref().map(|one| one.snapshot.clone()));
+        (k3s.data_dir.clone(), options.data_dir.clone(), cluster.as_ref().map(|one| one.snapshot.clone()));
     let target = try_blocking(move || {
         target.begin(places)?;
         written.iter().try_for_each(|(path, contents)| files::write(path, contents))?;
@@ -126,36 +138,22 @@ pub(super) async fn run(mut args: TakeoverArgs) -> Result<(), String> {
         "Done; K3s's files are unchanged. Disable K3s's service, stop its pods with k3s-killall.sh, and start\n  {} \
          --config {}",
         k3s.table.command,
-        args.config.display()
+        options.config.display()
     );
     Ok(())
 }
 
-/// The node's password and ID, and registries.yaml, by their new paths.
+/// The node's files, at the paths where the server or agent will look for them.
 fn host_files(
     k3s: &K3s,
-    args: &TakeoverArgs,
+    options: &Options,
     config: &mut ConfigFile<'_>,
     scratch: &Path,
 ) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
-    let node_dir = agent::node_options(&config.settings(scratch)?, &args.data_dir, &mut Vec::new()).node_dir;
-    let id = if k3s.is_agent { node_dir.join("id") } else { Layout::new(&args.data_dir).node_id() };
-    let mut copies = vec![("../node/password", node_dir.join(PASSWORD_FILE)), ("../node/id", id)];
-    if config.get("private-registry").is_none() && k3s.config_dir.join("registries.yaml").exists() {
-        let path = args.config.with_file_name("registries.yaml");
-        config.set("private-registry", &path.to_string_lossy());
-        copies.push(("registries.yaml", path));
-    }
-    let mut found = Vec::new();
-    for (name, path) in copies {
-        // An agent without a config file has no directory for `..` to pass through.
-        let original = match name.strip_prefix("../") {
-            Some(name) => std::path::absolute(&k3s.config_dir).unwrap_or_default().with_file_name(name),
-            None => k3s.config_dir.join(name),
-        };
-        found.extend(files::read(&original)?.map(|contents| (path, contents)));
-    }
-    Ok(found)
+    let node_dir =
+        agent::node_options(&config.settings(scratch)?, &options.data_dir, &mut Vec::new()).node_dir;
+    let id = if k3s.is_agent { node_dir.join("id") } else { Layout::new(&options.data_dir).node_id() };
+    config.host_files(options, node_dir.join(PASSWORD_FILE), id)
 }
 
 fn describe(report: &Report) {

@@ -2,11 +2,12 @@
 //! `skiff server` restores like one of its own. K3s has no counterpart.
 //!
 //! * `source`, `etcd_wal`: K3s's datastore, read into a private replica.
-//! * `unit`: K3s's command line and environment, from its systemd unit.
+//! * `k3s`, `unit`: K3s's settings, from its config files and its systemd unit; `config`: Skiff's config file.
 //! * `bootstrap`: K3s's CAs, keys and tokens.
 //! * `object`, `survey`, `packaged`: what the objects say of the cluster, and which of them only K3s can use.
 //! * `cluster`: the converted state; `target`: the directory and files that it is written to.
 //! * [`manifests`]: the files that users added to K3s's data directory.
+//! * `notes`: what changes for charts and pods.
 //! * [`remains`]: the later removal of K3s.
 //!
 //! A takeover only reads the source. Objects keep their keys, revisions and bytes, except those that `packaged` and
@@ -15,9 +16,13 @@
 mod bootstrap;
 mod charts;
 mod cluster;
+mod config;
 mod etcd_wal;
+mod k3s;
 pub mod manifests;
+mod notes;
 mod object;
+mod options;
 mod packaged;
 pub mod remains;
 mod source;
@@ -30,10 +35,13 @@ use std::path::{Path, PathBuf};
 pub use bootstrap::encryption_config;
 pub use charts::Charts;
 pub use cluster::{Cluster, Report};
+pub use config::ConfigFile;
+pub use k3s::{K3s, invalid_settings};
+pub use notes::notes;
+pub use options::{Commands, Options};
 pub use source::{Replica, Source, is_empty};
 pub use survey::Survey;
 pub use target::{Target, finished_marker};
-pub use unit::Unit;
 
 /// Why a takeover failed. No message contains a secret.
 #[derive(Debug, thiserror::Error)]

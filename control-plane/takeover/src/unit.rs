@@ -7,18 +7,18 @@ use skiff_flags::file;
 
 /// What a unit starts.
 #[derive(Debug, Default)]
-pub struct Unit {
+pub(crate) struct Unit {
     /// The first word of `ExecStart`.
-    pub program: PathBuf,
+    pub(crate) program: PathBuf,
     /// The arguments after the program.
-    pub arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
     /// From `Environment` and `EnvironmentFile`.
-    pub environment: BTreeMap<String, String>,
+    pub(crate) environment: BTreeMap<String, String>,
 }
 
 impl Unit {
     /// Reads a unit, its drop-ins and its environment files.
-    pub fn read(path: &Path) -> Result<Unit, String> {
+    pub(crate) fn read(path: &Path) -> Result<Unit, String> {
         let drop_ins = std::fs::read_dir(format!("{}.d", path.display())).into_iter().flatten().flatten();
         let mut paths: Vec<PathBuf> = drop_ins.map(|entry| entry.path()).collect();
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "conf"));

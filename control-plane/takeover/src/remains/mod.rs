@@ -5,6 +5,7 @@
 //! followed and no mount entered.
 
 mod in_use;
+mod installation;
 #[cfg(test)]
 mod tests;
 

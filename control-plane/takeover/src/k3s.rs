@@ -5,16 +5,14 @@ use std::path::{Path, PathBuf};
 use skiff_control_plane::files;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::token::{self, password_of};
+use skiff_flags::flag::{Kind, Table};
+use skiff_flags::{Request, Settings};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
-use skiff_takeover::{Source, Unit};
 use skiff_token::Token;
 
-use super::TakeoverArgs;
-use crate::cli::agent::AGENT;
-use crate::cli::flag::{Kind, Table};
-use crate::cli::server::SERVER;
-use crate::cli::{Request, Settings};
-use crate::server::config::secret;
+use crate::options::{Commands, Options};
+use crate::source::Source;
+use crate::unit::Unit;
 
 const CONFIG_FILE: &str = "/etc/rancher/k3s/config.yaml";
 const DATA_DIR: &str = "/var/lib/rancher/k3s";
@@ -24,34 +22,37 @@ const UNIT_DIR: &str = "/etc/systemd/system";
 const UNITS: [&str; 3] = ["k3s.service", "k3s-agent.service", "k3s-node.service"];
 
 /// Flags by their names, with their values.
-pub(super) type Flags = Vec<(&'static str, String)>;
+pub(crate) type Flags = Vec<(&'static str, String)>;
 
 /// An installation. On a new host it has only defaults.
-pub(super) struct K3s {
-    pub(super) is_agent: bool,
+pub struct K3s {
+    /// Whether it is an agent, and not a server.
+    pub is_agent: bool,
     /// The flags of its role.
-    pub(super) table: &'static Table,
-    pub(super) settings: Settings,
+    pub table: &'static Table,
+    pub(crate) settings: Settings,
     /// The settings that `--set` overrides.
-    pub(super) overrides: Flags,
-    pub(super) data_dir: PathBuf,
+    pub(crate) overrides: Flags,
+    /// Its data directory.
+    pub data_dir: PathBuf,
     /// `/etc/rancher/k3s`.
-    pub(super) config_dir: PathBuf,
+    pub(crate) config_dir: PathBuf,
     /// The directory of its program.
-    pub(super) bin_dir: PathBuf,
+    pub(crate) bin_dir: PathBuf,
     /// Its systemd unit.
-    pub(super) unit: Option<PathBuf>,
+    pub(crate) unit: Option<PathBuf>,
     /// What is not carried over.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
+    read_token: fn(&Settings) -> Option<Token>,
 }
 
 impl K3s {
     /// Reads the settings with K3s's precedence.
-    pub(super) fn read(args: &TakeoverArgs) -> Result<K3s, String> {
-        let unit = args.k3s_unit.clone().map_or_else(installed_unit, |path| Ok(Some(path)))?;
+    pub fn read(options: &Options, commands: &Commands) -> Result<K3s, String> {
+        let unit = options.k3s_unit.clone().map_or_else(installed_unit, |path| Ok(Some(path)))?;
         let Unit { program, mut arguments, environment } =
             unit.as_deref().map(Unit::read).transpose()?.unwrap_or_default();
-        let from = args.from.as_deref().map(Path::new).filter(|path| path.is_dir());
+        let from = options.from.as_deref().map(Path::new).filter(|path| path.is_dir());
         let is_agent = match arguments.iter().position(|word| word == "server" || word == "agent") {
             Some(position) => arguments.remove(position) == "agent",
             None => {
@@ -59,7 +60,7 @@ impl K3s {
                 dir.join("agent").exists() && !dir.join("server").exists()
             }
         };
-        let table = if is_agent { &AGENT } else { &SERVER };
+        let table = if is_agent { commands.agent } else { commands.server };
         let (mut flags, mut notes) = split(table, &arguments);
         if unit.is_none() {
             notes.push(format!(
@@ -67,7 +68,7 @@ impl K3s {
                  --k3s-unit"
             ));
         }
-        let overrides = args.set.iter().map(|text| {
+        let overrides = options.set.iter().map(|text| {
             let (name, value) = text.split_once('=').ok_or("--set: expected KEY=VALUE")?;
             let flag =
                 table.find(name).ok_or_else(|| format!("--set: {} has no flag {name:?}", table.command))?;
@@ -79,7 +80,7 @@ impl K3s {
 
         let named = flags.iter().rfind(|(name, _)| *name == "config").map(|(_, path)| path);
         let named =
-            args.k3s_config.clone().or(named.or(environment.get("K3S_CONFIG_FILE")).map(PathBuf::from));
+            options.k3s_config.clone().or(named.or(environment.get("K3S_CONFIG_FILE")).map(PathBuf::from));
         let has_default = Path::new(CONFIG_FILE).exists() || Path::new(&format!("{CONFIG_FILE}.d")).exists();
         let config = named.unwrap_or_else(|| if has_default { CONFIG_FILE } else { "/dev/null" }.into());
         flags.push(("config", config.display().to_string()));
@@ -93,14 +94,25 @@ impl K3s {
         let data_dir = std::path::absolute(from.unwrap_or(Path::new(configured)))
             .map_err(|error| format!("K3s's data directory: {error}"))?;
         let config_dir =
-            files::folder_of(args.k3s_config.as_deref().unwrap_or(Path::new(CONFIG_FILE))).to_owned();
+            files::folder_of(options.k3s_config.as_deref().unwrap_or(Path::new(CONFIG_FILE))).to_owned();
         let bin_dir =
             program.parent().filter(|dir| dir.is_absolute()).unwrap_or(Path::new(BIN_DIR)).to_owned();
-        Ok(K3s { is_agent, table, settings, overrides, data_dir, config_dir, bin_dir, unit, notes })
+        Ok(K3s {
+            is_agent,
+            table,
+            settings,
+            overrides,
+            data_dir,
+            config_dir,
+            bin_dir,
+            unit,
+            notes,
+            read_token: commands.token,
+        })
     }
 
     /// Refuses to write below K3s's directories. Changes nothing.
-    pub(super) fn check_apart(&self, args: &TakeoverArgs) -> Result<(), String> {
+    pub fn check_apart(&self, options: &Options) -> Result<(), String> {
         let resolve = |path: &Path| {
             let path = &std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
             let existing = path
@@ -109,9 +121,9 @@ impl K3s {
             existing.map_or_else(|| path.to_owned(), |(base, rest)| base.join(rest))
         };
         let written = [
-            ("data-dir", Some(&args.data_dir)),
-            ("config", Some(&args.config)),
-            ("scratch-dir", args.scratch_dir.as_ref()),
+            ("data-dir", Some(&options.data_dir)),
+            ("config", Some(&options.config)),
+            ("scratch-dir", options.scratch_dir.as_ref()),
         ];
         for (flag, path) in written {
             if path.is_some_and(|path| resolve(path).starts_with(resolve(&self.data_dir))) {
@@ -121,7 +133,7 @@ impl K3s {
         let drop_ins = format!("{}.d", self.settings.text("config"));
         match [self.settings.text("config"), &drop_ins]
             .iter()
-            .any(|own| resolve(&args.config).starts_with(resolve(own.as_ref())))
+            .any(|own| resolve(&options.config).starts_with(resolve(own.as_ref())))
         {
             true => Err("--config must not be a config file of K3s, which stays as it is".to_owned()),
             false => Ok(()),
@@ -129,7 +141,7 @@ impl K3s {
     }
 
     /// Where its datastore is.
-    pub(super) fn source(&self, from: Option<&str>) -> Result<Source, String> {
+    pub fn source(&self, from: Option<&str>) -> Result<Source, String> {
         let source = match from {
             Some(text) if Endpoint::is_one(text) => Source::at(self.endpoint(text)?),
             Some(text) if Path::new(text).is_file() => Source::file(Path::new(text)),
@@ -158,20 +170,20 @@ impl K3s {
     }
 
     /// The candidates for its token, as text, best first.
-    pub(super) fn tokens(&self, args: &TakeoverArgs) -> Result<Vec<String>, String> {
-        if let Some(path) = &args.token_file {
+    pub(crate) fn tokens(&self, options: &Options) -> Result<Vec<String>, String> {
+        if let Some(path) = &options.token_file {
             let text = files::read_line(path)?
                 .ok_or_else(|| format!("--token-file: {} not found", path.display()))?;
             return Ok(vec![text]);
         }
-        if let Some(text) = &args.token {
+        if let Some(text) = &options.token {
             return Ok(vec![text.clone()]);
         }
         // On an agent it would be left over from an earlier installation.
         let saved =
             if self.is_agent { None } else { files::read_line(&Layout::new(&self.data_dir).token())? };
         // Its token file may be gone since it has joined.
-        let configured = secret(&self.settings, "token").ok().flatten().map(|token| match &token.ca_hash {
+        let configured = (self.read_token)(&self.settings).map(|token| match &token.ca_hash {
             Some(hash) if self.is_agent => match &token.credentials {
                 skiff_token::Credentials::Password(password) => {
                     token::full(hash, &password.user, &password.password)
@@ -184,9 +196,9 @@ impl K3s {
     }
 
     /// The passwords of those tokens.
-    pub(super) fn passwords(&self, args: &TakeoverArgs) -> Result<Vec<String>, String> {
+    pub fn passwords(&self, options: &Options) -> Result<Vec<String>, String> {
         let password = |text: &String| text.parse::<Token>().map(|token| password_of(&token));
-        self.tokens(args)?
+        self.tokens(options)?
             .iter()
             .map(password)
             .collect::<Result<_, _>>()
@@ -205,7 +217,7 @@ fn installed_unit() -> Result<Option<PathBuf>, String> {
 }
 
 /// The known flags among arguments, and a note for each other one.
-pub(super) fn split(table: &'static Table, arguments: &[String]) -> (Flags, Vec<String>) {
+pub(crate) fn split(table: &'static Table, arguments: &[String]) -> (Flags, Vec<String>) {
     let (mut flags, mut notes, mut arguments) = (Vec::new(), Vec::new(), arguments.iter());
     while let Some(argument) = arguments.next() {
         // A word without a dash is the value of an unknown flag.
@@ -228,7 +240,7 @@ pub(super) fn split(table: &'static Table, arguments: &[String]) -> (Flags, Vec<
 }
 
 /// The settings of a command line and an environment.
-pub(super) fn parse(
+pub(crate) fn parse(
     table: &'static Table,
     flags: &Flags,
     environment: Vec<(String, String)>,
@@ -237,12 +249,12 @@ pub(super) fn parse(
     match Settings::parse_layers(table, arguments, environment) {
         Ok(Request::Run(settings)) => Ok(settings),
         Ok(_) => Err("K3s's settings ask for help or the version".to_owned()),
-        Err(error) => Err(invalid(&error.to_string())),
+        Err(error) => Err(invalid_settings(&error.to_string())),
     }
 }
 
 /// Adds the remedy to an error in the settings.
-pub(super) fn invalid(problem: &str) -> String {
+pub fn invalid_settings(problem: &str) -> String {
     format!(
         "K3s's settings: {problem}. Override a setting with --set KEY=VALUE, or remove it with --set KEY="
     )

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use skiff_addons::images;
 use skiff_helm::pin;
-use skiff_takeover::Survey;
-use skiff_takeover::manifests::UserFiles;
+
+use crate::manifests::UserFiles;
+use crate::survey::Survey;
 
 /// The notes on a host's files and, on the first server, on the cluster's objects.
-pub(super) fn of(k3s_dir: &Path, files: &UserFiles, survey: Option<&Survey>) -> Vec<String> {
+pub fn notes(k3s_dir: &Path, files: &UserFiles, survey: Option<&Survey>) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(chart) = files.kept_traefik() {
         notes.push(format!(

@@ -1,15 +1,16 @@
 //! Skiff's config file: K3s's settings, without those that point at K3s's own data.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use skiff_takeover::Survey;
+use skiff_control_plane::files;
+use skiff_flags::flag::Kind;
+use skiff_flags::{Settings, value};
 use skiff_token::{Credentials, Token};
 
-use super::TakeoverArgs;
-use super::k3s::{self, Flags, K3s};
-use crate::cli::flag::Kind;
-use crate::cli::{Settings, value};
+use crate::k3s::{self, Flags, K3s};
+use crate::options::Options;
+use crate::survey::Survey;
 
 /// The settings of the whole cluster, which a snapshot on a new host must get too.
 const CLUSTER_WIDE: [&str; 14] = [
@@ -40,21 +41,22 @@ const DROPPED: [&str; 8] = [
 ];
 
 /// The settings that are written.
-pub(super) struct ConfigFile<'a> {
+pub struct ConfigFile<'a> {
     k3s: &'a K3s,
     flags: Flags,
-    pub(super) notes: Vec<String>,
+    /// What the user has to know of them.
+    pub notes: Vec<String>,
 }
 
 impl<'a> ConfigFile<'a> {
-    /// K3s's settings for the target that `args` name. `joins` is set where the datastore is left out.
-    pub(super) fn new(k3s: &'a K3s, args: &TakeoverArgs, joins: bool) -> Result<ConfigFile<'a>, String> {
+    /// K3s's settings for the target that `options` name. `joins` is set where the datastore is left out.
+    pub fn new(k3s: &'a K3s, options: &Options, joins: bool) -> Result<ConfigFile<'a>, String> {
         let mut file = ConfigFile { k3s, flags: Vec::new(), notes: Vec::new() };
         for flag in k3s.table.flags.iter().filter(|flag| k3s.settings.given(flag.name)) {
             let is_removed = k3s.overrides.contains(&(flag.name, flag.default.to_owned()));
             let is_unused = match flag.name {
                 "server" => !k3s.is_agent,
-                name => name.starts_with("datastore-") && args.datastore_endpoint.is_none(),
+                name => name.starts_with("datastore-") && options.datastore_endpoint.is_none(),
             };
             if !is_removed && !is_unused && !DROPPED.contains(&flag.name) {
                 let values = match flag.kind {
@@ -83,8 +85,10 @@ impl<'a> ConfigFile<'a> {
                 ));
             }
         }
-        file.set("data-dir", &args.data_dir.to_string_lossy());
-        for (name, value) in [("server", &args.server), ("datastore-endpoint", &args.datastore_endpoint)] {
+        file.set("data-dir", &options.data_dir.to_string_lossy());
+        for (name, value) in
+            [("server", &options.server), ("datastore-endpoint", &options.datastore_endpoint)]
+        {
             if let Some(value) = value {
                 k3s.table
                     .find(name)
@@ -93,7 +97,7 @@ impl<'a> ConfigFile<'a> {
             }
         }
         if joins {
-            let token = k3s.tokens(args)?.into_iter().next();
+            let token = k3s.tokens(options)?.into_iter().next();
             let token = token.ok_or("K3s's token was not found: pass --token or --token-file")?;
             if matches!(token.parse(), Ok(Token { credentials: Credentials::Bootstrap(_), .. })) {
                 file.notes.push(
@@ -106,17 +110,17 @@ impl<'a> ConfigFile<'a> {
         Ok(file)
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    fn get(&self, name: &str) -> Option<&str> {
         self.flags.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn set(&mut self, name: &'static str, value: &str) {
+    fn set(&mut self, name: &'static str, value: &str) {
         self.flags.retain(|(known, _)| *known != name);
         self.flags.push((name, value.to_owned()));
     }
 
     /// Adds what the cluster's objects say, where the settings say nothing.
-    pub(super) fn complete(&mut self, survey: &Survey) {
+    pub fn complete(&mut self, survey: &Survey) {
         let is_overridden = |name: &str| self.k3s.overrides.iter().any(|(other, _)| *other == name);
         let (mut recorded, _) = k3s::split(self.k3s.table, &survey.server_args);
         recorded.retain(|(name, _)| {
@@ -141,7 +145,7 @@ impl<'a> ConfigFile<'a> {
     }
 
     /// Leaves the cluster's DNS address to the CoreDNS that a `.skip` file has kept, unless `--set` says otherwise.
-    pub(super) fn keep_coredns(&mut self) {
+    pub fn keep_coredns(&mut self) {
         const PROVIDER: &str = "cluster-dns-provider";
         if !self.k3s.is_agent && !self.k3s.settings.given(PROVIDER) {
             self.set(PROVIDER, "coredns");
@@ -152,7 +156,7 @@ impl<'a> ConfigFile<'a> {
     }
 
     /// Keeps K3s's directory of local-path volumes: only volumes below a configured one are ever reclaimed.
-    pub(super) fn keep_storage_path(&mut self) {
+    pub fn keep_storage_path(&mut self) {
         let default = self.k3s.data_dir.join("storage").display().to_string();
         let path = self.get("default-local-storage-path").map_or(default, str::to_owned);
         if Path::new(&path).starts_with(&self.k3s.data_dir) {
@@ -164,13 +168,40 @@ impl<'a> ConfigFile<'a> {
         }
     }
 
+    /// The node's password and ID, and registries.yaml, by their new paths. Adds the setting for the last.
+    pub fn host_files(
+        &mut self,
+        options: &Options,
+        password: PathBuf,
+        id: PathBuf,
+    ) -> Result<Vec<(PathBuf, Vec<u8>)>, String> {
+        let mut copies = vec![("../node/password", password), ("../node/id", id)];
+        if self.get("private-registry").is_none() && self.k3s.config_dir.join("registries.yaml").exists() {
+            let path = options.config.with_file_name("registries.yaml");
+            self.set("private-registry", &path.to_string_lossy());
+            copies.push(("registries.yaml", path));
+        }
+        let mut found = Vec::new();
+        for (name, path) in copies {
+            // An agent without a config file has no directory for `..` to pass through.
+            let original = match name.strip_prefix("../") {
+                Some(name) => {
+                    std::path::absolute(&self.k3s.config_dir).unwrap_or_default().with_file_name(name)
+                }
+                None => self.k3s.config_dir.join(name),
+            };
+            found.extend(files::read(&original)?.map(|contents| (path, contents)));
+        }
+        Ok(found)
+    }
+
     /// The names of its keys.
-    pub(super) fn keys(&self) -> Vec<&'static str> {
+    pub fn keys(&self) -> Vec<&'static str> {
         self.k3s.table.flags.iter().map(|flag| flag.name).filter(|name| self.get(name).is_some()).collect()
     }
 
     /// Its text. JSON values are YAML.
-    pub(super) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let mut text = "# Written by skiff takeover from K3s's settings.\n".to_owned();
         for flag in self.k3s.table.flags {
             let values = self.flags.iter().filter(|(name, _)| *name == flag.name).map(|(_, value)| value);
@@ -187,9 +218,9 @@ impl<'a> ConfigFile<'a> {
     }
 
     /// The settings that the server or agent will read from it. Writes a copy below `scratch`.
-    pub(super) fn settings(&self, scratch: &Path) -> Result<Settings, String> {
+    pub fn settings(&self, scratch: &Path) -> Result<Settings, String> {
         let path = scratch.join("config.yaml");
-        skiff_control_plane::files::write(&path, self.text().as_bytes())?;
+        files::write(&path, self.text().as_bytes())?;
         k3s::parse(self.k3s.table, &vec![("config", path.display().to_string())], Vec::new())
     }
 }
