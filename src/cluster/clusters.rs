@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 use skiff_console::table;
 use skiff_kube::controller::delete_options;
-use skiff_kube::{Object, Patch, Selector};
+use skiff_kube::{Object, Selector};
 use skiff_nested::api::Cluster;
-use skiff_nested::names::KEEP_DATA;
+use skiff_nested::manage::Update;
 
 use super::host::{self, HostArgs};
 use super::{Failure, MetadataArgs};
@@ -70,52 +69,22 @@ pub(super) struct UpdateArgs {
     host: HostArgs,
 }
 
-/// The numbers of `v1.36.0+skiff1`; `None` for a tag of another form.
-fn release(version: &str) -> Option<Vec<u32>> {
-    let numbers = version.strip_prefix('v')?.replace("+skiff", ".").replace("-skiff", ".");
-    numbers.split('.').map(|number| number.parse().ok()).collect()
-}
-
 pub(super) async fn update(args: UpdateArgs) -> Result<(), Failure> {
     let (host, key) = (args.host.connect().await?, host::key(args.namespace.as_deref(), &args.name));
     let cluster = host.cluster(&key).await?;
-    let (mut spec, mut metadata) = (cluster.spec()?, cluster.metadata.clone());
-    let running = cluster.status.clone().unwrap_or_default().version;
-    let version = args.version.clone().filter(|version| !version.is_empty() && *version != spec.version);
-    if let Some(version) = &version
-        && release(version).zip(release(&running)).is_some_and(|(new, old)| new < old)
-    {
-        return Err(Failure::Downgrade(version.clone(), running));
-    }
+    let mut metadata = cluster.metadata.clone();
     args.metadata.add_to(&mut metadata);
-    let mut changes = Vec::new();
-    for (name, old, new) in
-        [("servers", &mut spec.servers, args.servers), ("agents", &mut spec.agents, args.agents)]
-    {
-        if let Some(new) = new.filter(|new| new != old) {
-            changes.push(format!("{name}: {} -> {new}", std::mem::replace(old, new)));
-        }
-    }
-    if let Some(version) = version {
-        changes.push(format!("version: {running} -> {version}"));
-        spec.version = version;
-    }
-    changes.extend((metadata != cluster.metadata).then(|| "labels or annotations".to_owned()));
-    if changes.is_empty() {
+    let update = Update::plan(&cluster, metadata, args.servers, args.agents, args.version)?;
+    if update.changes.is_empty() {
         eprintln!("{key} needs no change");
         return Ok(());
     }
-    skiff_nested::controller::validate(&key.namespace, &spec)?;
-    eprintln!("changing {key}:\n  {}", changes.join("\n  "));
+    eprintln!("changing {key}:\n  {}", update.changes.join("\n  "));
     if !args.no_confirm && !confirm() {
         return Err(Failure::NotConfirmed);
     }
-    let patch = json!({
-        "metadata": {"uid": metadata.uid, "labels": metadata.labels, "annotations": metadata.annotations},
-        "spec": {"servers": spec.servers, "agents": spec.agents, "version": Some(spec.version).filter(|text| !text.is_empty())},
-    });
-    host.api::<Cluster>(&key.namespace).patch(&key.name, &Patch::Merge(patch)).await?;
-    host.wait_until_ready(&key, args.timeout).await.map(drop)
+    update.apply(&host).await?;
+    host::wait_until_ready(&host, &key, args.timeout).await.map(drop)
 }
 
 #[derive(Debug, Args)]
@@ -156,8 +125,7 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<(), Failure> {
     for cluster in &clusters {
         let api = host.api::<Cluster>(cluster.namespace());
         if args.keep_data {
-            let patch = json!({"metadata": {"uid": cluster.uid(), "annotations": {KEEP_DATA: "true"}}});
-            api.patch(cluster.name(), &Patch::Merge(patch)).await?;
+            host.keep_data(cluster).await?;
         }
         eprintln!("deleting {}", cluster.key());
         api.delete(cluster.name(), &delete_options(cluster.uid())).await?;
@@ -167,16 +135,4 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<(), Failure> {
         eprintln!("{} is deleted", cluster.key());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn releases_compare_by_their_numbers() {
-        assert!(release("v1.36.0-skiff2").unwrap() < release("v1.36.0+skiff10").unwrap());
-        assert!(release("v1.36.10+skiff1").unwrap() > release("v1.36.9+skiff3").unwrap());
-        assert_eq!((release("latest"), release("v1.33.1-k3s1")), (None, None));
-    }
 }

@@ -1,22 +1,21 @@
 //! `skiff cluster create`. Upstream: `cli/cmds/cluster_create.go`.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use skiff_control_plane::files;
-use skiff_control_plane::pki::SERVICE_KEY;
-use skiff_kube::core::{EnvVar, Secret, SecretReference};
+use skiff_kube::Quantity;
+use skiff_kube::core::EnvVar;
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{ByteString, Object, ObjectKey, Quantity};
-use skiff_nested::api::{Cluster, ClusterSpec, CredentialSource, Mode, PersistenceType};
-use skiff_nested::credentials::{SOURCES, User};
+use skiff_nested::api::{Cluster, ClusterSpec, Mode, PersistenceType};
+use skiff_nested::credentials::User;
+use skiff_nested::manage::policy;
+use skiff_nested::manage::secrets::{create_secret, custom_cas, token_secret};
 use skiff_nested::names;
 
-use super::host::{self, Host, HostArgs};
+use super::host::{self, HostArgs};
 use super::kubeconfig::{self, ServerArgs};
-use super::{Failure, MetadataArgs, policy};
+use super::{Failure, MetadataArgs};
 use crate::cli::value;
 
 #[derive(Debug, Args)]
@@ -154,9 +153,7 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let (key, mut spec) = (host::key(args.namespace.as_deref(), &args.name), args.spec());
     let mut secrets = Vec::new();
     if let Some(token) = args.token.as_ref().filter(|token| !token.is_empty()) {
-        let token = secret(&key, "token", [(names::TOKEN_KEY, token.clone().into_bytes())]);
-        spec.token_secret_ref = Some(SecretReference { name: token.metadata.name.clone(), namespace: None });
-        secrets.push(token);
+        secrets.push(token_secret(&key, token, &mut spec));
     }
     if let Some(dir) = &args.custom_certs {
         secrets.extend(custom_cas(&key, dir, &mut spec)?);
@@ -178,56 +175,8 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     }
     eprintln!("creating the {} cluster {key}", args.mode.as_str());
     host.api(&key.namespace).create(&cluster).await?;
-    let cluster = host.wait_until_ready(&key, args.timeout).await?;
+    let cluster = host::wait_until_ready(&host, &key, args.timeout).await?;
     kubeconfig::write(&host, &cluster, &args.server, &User::default(), None).await
-}
-
-fn secret<'a>(cluster: &ObjectKey, part: &str, data: impl IntoIterator<Item = (&'a str, Vec<u8>)>) -> Secret {
-    let metadata = ObjectMeta {
-        name: Some(names::of(&cluster.name, part)),
-        namespace: Some(cluster.namespace.clone()),
-        labels: Some(names::secret_labels(&cluster.name)),
-        ..ObjectMeta::default()
-    };
-    let data: BTreeMap<_, _> =
-        data.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value))).collect();
-    Secret { metadata, data: Some(data), ..Secret::default() }
-}
-
-/// One with other data stays: it may be the token of data that was kept.
-async fn create_secret(host: &Host, secret: &Secret) -> Result<(), Failure> {
-    let api = host.api::<Secret>(secret.namespace());
-    match api.create(secret).await {
-        Err(error) if error.is_already_exists() && api.get(secret.name()).await?.data == secret.data => {
-            Ok(())
-        }
-        created => Ok(created.map(drop)?),
-    }
-}
-
-/// The Secrets for the CAs in a directory, which it enters in the spec.
-fn custom_cas(cluster: &ObjectKey, dir: &Path, spec: &mut ClusterSpec) -> Result<Vec<Secret>, Failure> {
-    let mut secrets = Vec::new();
-    for (source, ca) in SOURCES {
-        let wanted = match ca {
-            Some(ca) => {
-                vec![("tls.crt", format!("{}.crt", ca.path())), ("tls.key", format!("{}.key", ca.path()))]
-            }
-            None => vec![("tls.key", SERVICE_KEY.to_owned())],
-        };
-        let read = |(key, file): (&'static str, String)| {
-            let path = dir.join(file);
-            let text = files::read_line(&path)?
-                .ok_or_else(|| format!("--custom-certs: {} is missing", path.display()))?;
-            Ok((key, format!("{}\n", skiff_apimachinery::text::with_line_feeds(&text)).into_bytes()))
-        };
-        let data = wanted.into_iter().map(read).collect::<Result<Vec<_>, String>>().map_err(Failure::File)?;
-        let secret = secret(cluster, &format!("custom-{}", source.to_ascii_lowercase()), data);
-        let named = CredentialSource { secret_name: secret.name().to_owned() };
-        spec.custom_cas.get_or_insert_default().sources.insert(source.to_owned(), named);
-        secrets.push(secret);
-    }
-    Ok(secrets)
 }
 
 #[cfg(test)]

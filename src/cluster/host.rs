@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use skiff_apiserver::auth::kubeconfig;
 use skiff_control_plane::layout::Layout;
-use skiff_kube::{Api, Client, Object, ObjectKey, Request, Resource, conditions};
-use skiff_nested::api::{Cluster, Phase, READY, SPEC_WARNING};
+use skiff_kube::{ObjectKey, conditions};
+use skiff_nested::api::{Cluster, SPEC_WARNING};
+use skiff_nested::manage::Host;
 use skiff_nested::rest::RestClient;
 use skiff_telemetry::logging::{self, LogOptions};
 
 use super::Failure;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DATA_DIR: &str = "/var/lib/skiff";
 
 #[derive(Debug, Args)]
@@ -62,12 +62,8 @@ impl HostArgs {
             config.authorization,
             config.proxy_url.as_deref(),
         )?;
-        match client.send(Request::get(format!("/apis/{}", Cluster::API_VERSION))).await {
-            Err(error) if error.is_not_found() => return Err(Failure::NotInstalled),
-            served => drop(served?),
-        }
         let address = config.server.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        Ok(Host { client: Arc::new(client), address })
+        Ok(Host::connect(Arc::new(client), address).await?)
     }
 }
 
@@ -80,71 +76,20 @@ pub(super) fn key(namespace: Option<&str>, name: &str) -> ObjectKey {
     }
 }
 
-pub(super) struct Host {
-    pub(super) client: Arc<dyn Client>,
-    /// The name or IP of its API server.
-    pub(super) address: String,
-}
-
-impl Host {
-    pub(super) fn api<K: Object>(&self, namespace: &str) -> Api<K> {
-        Api::namespaced(&self.client, namespace)
+/// Waits until the newest spec is ready, and shows each step.
+pub(super) async fn wait_until_ready(
+    host: &Host,
+    key: &ObjectKey,
+    timeout: Duration,
+) -> Result<Cluster, Failure> {
+    let start = Instant::now();
+    let show = move |step: &str| eprintln!("[{:5.1}s] {step}", start.elapsed().as_secs_f64());
+    let cluster = host.wait_until_ready(key, timeout, show).await?;
+    if let Some(status) = &cluster.status
+        && let Some(warning) = conditions::find(&status.conditions, SPEC_WARNING)
+    {
+        eprintln!("warning: {}", warning.message);
     }
-
-    pub(super) async fn cluster(&self, key: &ObjectKey) -> Result<Cluster, Failure> {
-        self.api(&key.namespace).get_optional(&key.name).await?.ok_or_else(|| Failure::NoCluster(key.clone()))
-    }
-
-    /// Waits until the newest spec is ready, and shows each step.
-    pub(super) async fn wait_until_ready(
-        &self,
-        key: &ObjectKey,
-        timeout: Duration,
-    ) -> Result<Cluster, Failure> {
-        let (start, mut shown) = (Instant::now(), "waiting for the controller".to_owned());
-        loop {
-            let cluster = match self.cluster(key).await {
-                Err(Failure::Api(error)) if error.is_transient() => Cluster::default(),
-                cluster => cluster?,
-            };
-            let status = cluster.status.clone().unwrap_or_default();
-            let ready = conditions::find(&status.conditions, READY);
-            if let Some(ready) =
-                ready.filter(|ready| ready.observed_generation == cluster.metadata.generation)
-            {
-                match status.phase {
-                    Phase::Ready => {
-                        if let Some(warning) = conditions::find(&status.conditions, SPEC_WARNING) {
-                            eprintln!("warning: {}", warning.message);
-                        }
-                        eprintln!("[{:5.1}s] {key} is ready", start.elapsed().as_secs_f64());
-                        return Ok(cluster);
-                    }
-                    Phase::Failed | Phase::Pending | Phase::Terminating => {
-                        return Err(Failure::Refused(key.clone(), ready.message.clone()));
-                    }
-                    _ if ready.message == shown => {}
-                    _ => {
-                        shown.clone_from(&ready.message);
-                        eprintln!("[{:5.1}s] {shown}", start.elapsed().as_secs_f64());
-                    }
-                }
-            }
-            if start.elapsed() > timeout {
-                return Err(Failure::TimedOut(shown));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    pub(super) async fn wait_until_gone(&self, cluster: &Cluster, timeout: Duration) -> Result<(), Failure> {
-        let (start, api) = (Instant::now(), self.api::<Cluster>(cluster.namespace()));
-        while api.get_optional(cluster.name()).await?.is_some_and(|found| found.uid() == cluster.uid()) {
-            if start.elapsed() > timeout {
-                return Err(Failure::TimedOut(format!("{} is still being deleted", cluster.key())));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
+    show(&format!("{key} is ready"));
+    Ok(cluster)
 }

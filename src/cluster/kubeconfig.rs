@@ -2,30 +2,18 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
-use futures::future::join_all;
 use hyper::Uri;
 use skiff_control_plane::files;
 use skiff_control_plane::pki::DAY;
-use skiff_kube::core::{Node, Service};
-use skiff_kube::{Object, Selector};
+use skiff_kube::Object;
 use skiff_nested::api::Cluster;
 use skiff_nested::credentials::{Authorities, User};
-use skiff_nested::endpoint::Endpoint;
-use skiff_nested::names;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout_at};
+use skiff_nested::manage::{Host, address};
 
 use super::Failure;
-use super::host::{self, Host, HostArgs};
-
-/// How long an address gets to accept a connection: the nodes may not have the rules of a new port yet.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The most addresses of nodes that are tried.
-const MAX_NODE_ADDRESSES: usize = 4;
+use super::host::{self, HostArgs};
 
 #[derive(Debug, Args)]
 pub(super) struct GenerateArgs {
@@ -77,26 +65,9 @@ impl ServerArgs {
     pub(super) async fn likely_host(&self, host: &Host) -> Option<String> {
         match &self.kubeconfig_server {
             Some((name, _)) => Some(name.clone()),
-            None => node_addresses(host).await.into_iter().next(),
+            None => address::node_addresses(host).await.into_iter().next(),
         }
     }
-}
-
-/// What may lead to a node port, best first. Loopback does only where something forwards it.
-async fn node_addresses(host: &Host) -> Vec<String> {
-    // The user may have no right to list them.
-    let nodes =
-        host.api::<Node>("").list(&Selector::default()).await.map(|list| list.items).unwrap_or_default();
-    let all = || {
-        nodes.iter().flat_map(|node| node.status.iter().flat_map(|status| status.addresses.iter().flatten()))
-    };
-    let of_type = |kind| all().filter(move |found| found.type_ == kind).take(MAX_NODE_ADDRESSES / 2);
-    let mut addresses: Vec<String> =
-        of_type("ExternalIP").chain(of_type("InternalIP")).map(|found| found.address.clone()).collect();
-    let is_loopback =
-        host.address == "localhost" || host.address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    addresses.insert(if is_loopback { addresses.len() } else { 0 }, host.address.clone());
-    addresses
 }
 
 pub(super) async fn generate(args: GenerateArgs) -> Result<(), Failure> {
@@ -120,15 +91,10 @@ pub(super) async fn write(
     file: Option<&Path>,
 ) -> Result<(), Failure> {
     let (spec, authorities) = (cluster.spec()?, Authorities::get(&host.client, cluster).await?);
-    let service = host.api::<Service>(cluster.namespace()).get(&names::of(cluster.name(), "service")).await?;
     let (chosen, port) =
         server.kubeconfig_server.as_ref().map_or((None, None), |(name, port)| (Some(name.as_str()), *port));
-    let nodes = node_addresses(host).await;
-    let mut endpoints: Vec<_> =
-        nodes.iter().filter_map(|node| Endpoint::external(&spec, &service, chosen, node)).collect();
-    endpoints.iter_mut().for_each(|endpoint| endpoint.port = port.unwrap_or(endpoint.port));
-    endpoints.dedup();
-    let endpoint = match reachable(&endpoints).await {
+    let endpoints = address::endpoints(host, cluster, &spec, chosen, port).await?;
+    let endpoint = match address::reachable(&endpoints).await {
         Some(endpoint) => endpoint,
         None => {
             let first = endpoints.first().ok_or(Failure::NoAddress)?;
@@ -146,23 +112,6 @@ pub(super) async fn write(
     eprintln!("wrote a kubeconfig for {}; to use it:", endpoint.url());
     println!("export KUBECONFIG='{}'", path.display().to_string().replace('\'', r"'\''"));
     Ok(())
-}
-
-/// The first that accepts a connection.
-async fn reachable(endpoints: &[Endpoint]) -> Option<&Endpoint> {
-    let deadline = Instant::now() + CONNECT_TIMEOUT;
-    while Instant::now() < deadline {
-        let attempt = Instant::now() + CONNECT_TIMEOUT / 3;
-        let connect = |endpoint: &Endpoint| {
-            timeout_at(attempt, TcpStream::connect((endpoint.host.clone(), endpoint.port)))
-        };
-        let answers = join_all(endpoints.iter().map(connect)).await;
-        if let Some(at) = answers.iter().position(|answer| matches!(answer, Ok(Ok(_)))) {
-            return endpoints.get(at);
-        }
-        sleep(RETRY_INTERVAL).await;
-    }
-    None
 }
 
 #[cfg(test)]

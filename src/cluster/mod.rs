@@ -1,7 +1,7 @@
 //! `skiff cluster`, and the same under the name `k3kcli`: clusters within a cluster. Upstream: k3k's `cli`.
 //!
 //! * `host`: the connection to the host cluster.
-//! * `create`, `clusters`, `kubeconfig`, `policy`: the commands for users.
+//! * `create`, `clusters`, `kubeconfig`, `policy`: the flags and output of [`skiff_nested::manage`].
 //! * `components`: those that run in pods.
 
 mod clusters;
@@ -162,27 +162,17 @@ enum Failure {
     #[error(transparent)]
     Nested(#[from] skiff_nested::Error),
     #[error(transparent)]
+    Manage(#[from] skiff_nested::manage::Error),
+    #[error(transparent)]
     Invalid(#[from] skiff_nested::api::Invalid),
     #[error(transparent)]
     Kubeconfig(#[from] skiff_apiserver::auth::AuthenticationConfigError),
     #[error("found no kubeconfig of the host cluster: give --kubeconfig, or set KUBECONFIG")]
     NoKubeconfig,
-    #[error("the host cluster does not serve k3k.io/v1beta1: install the chart skiff-clusters first")]
-    NotInstalled,
-    #[error("there is no cluster {0}; `list` shows the clusters with their namespaces")]
-    NoCluster(skiff_kube::ObjectKey),
     #[error("the cluster {0} exists already")]
     Exists(skiff_kube::ObjectKey),
-    #[error("the cluster {0} is refused: {1}")]
-    Refused(skiff_kube::ObjectKey, String),
-    #[error("timed out, and the controller goes on: {0}")]
-    TimedOut(String),
-    #[error("the namespace {namespace} has {has}; {advice}")]
-    OtherPolicy { namespace: String, has: String, advice: &'static str },
     #[error("the cluster's Service has no address yet; give --kubeconfig-server")]
     NoAddress,
-    #[error("{0} is older than the cluster's {1}, and may not read its data")]
-    Downgrade(String, String),
     #[error("nothing was changed; --no-confirm skips the question")]
     NotConfirmed,
     #[error("give either the name of a cluster, or --all with --namespace")]

@@ -1,15 +1,15 @@
 //! `skiff cluster policy`. Upstream: `cli/cmds/policy_*.go`.
 
 use clap::{Args, Subcommand};
-use serde_json::json;
 use skiff_console::table;
-use skiff_kube::core::Namespace;
 use skiff_kube::meta::{DeleteOptions, ObjectMeta};
-use skiff_kube::{Object, Patch, Selector};
+use skiff_kube::{Object, Selector};
 use skiff_nested::api::{Mode, VirtualClusterPolicy};
+use skiff_nested::manage::Host;
+use skiff_nested::manage::policy::{Existing, bind, bound_namespaces, ensure_namespace};
 use skiff_nested::names::POLICY_LABEL;
 
-use super::host::{Host, HostArgs};
+use super::host::HostArgs;
 use super::{Failure, MetadataArgs};
 
 #[derive(Debug, Subcommand)]
@@ -57,57 +57,6 @@ pub(super) async fn run(command: PolicyCommand) -> Result<(), Failure> {
     }
 }
 
-/// What becomes of a namespace that exists.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Existing {
-    /// It must have the policy already.
-    MustMatch,
-    /// It gets the policy if it has none.
-    Bind,
-    Overwrite,
-}
-
-/// Creates a namespace if it is missing, and sees to it that it has a policy.
-pub(super) async fn ensure_namespace(
-    host: &Host,
-    name: &str,
-    policy: Option<&str>,
-    existing: Existing,
-) -> Result<(), Failure> {
-    let (api, policy) = (host.api::<Namespace>(""), policy.filter(|policy| !policy.is_empty()));
-    if let Some(policy) = policy {
-        host.api::<VirtualClusterPolicy>("").get(policy).await?;
-    }
-    let namespace = match api.get_optional(name).await {
-        // A user who was given one namespace may not read it.
-        Err(error) if error.is_forbidden() && policy.is_none() => return Ok(()),
-        found => found?,
-    };
-    let Some(namespace) = namespace else {
-        let labels = policy.map(|policy| [(POLICY_LABEL.to_owned(), policy.to_owned())].into());
-        api.create(&Namespace {
-            metadata: ObjectMeta { name: Some(name.to_owned()), labels, ..Default::default() },
-            ..Default::default()
-        })
-        .await?;
-        return Ok(());
-    };
-    let other = |has: String, advice| Err(Failure::OtherPolicy { namespace: name.to_owned(), has, advice });
-    match (namespace.label(POLICY_LABEL), existing) {
-        (has, _) if policy.is_none() || has == policy => Ok(()),
-        (None, Existing::MustMatch) => other("no policy".to_owned(), "`policy create --namespace` binds it"),
-        (Some(has), Existing::MustMatch | Existing::Bind) => {
-            other(format!("the policy {has}"), "`policy create --overwrite` replaces that")
-        }
-        _ => bind(host, &namespace, policy).await,
-    }
-}
-
-async fn bind(host: &Host, namespace: &Namespace, policy: Option<&str>) -> Result<(), Failure> {
-    let patch = Patch::Merge(json!({"metadata": {"labels": {POLICY_LABEL: policy}}}));
-    Ok(host.api::<Namespace>("").patch(namespace.name(), &patch).await.map(drop)?)
-}
-
 async fn create(args: CreateArgs) -> Result<(), Failure> {
     let host = args.host.connect().await?;
     let api = host.api::<VirtualClusterPolicy>("");
@@ -127,10 +76,6 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         eprintln!("bound the namespace {namespace}");
     }
     Ok(())
-}
-
-async fn bound_namespaces(host: &Host) -> Result<Vec<Namespace>, Failure> {
-    Ok(host.api("").list(&Selector { labels: POLICY_LABEL.to_owned(), ..Selector::default() }).await?.items)
 }
 
 async fn list(host: &Host) -> Result<(), Failure> {

@@ -5,6 +5,7 @@
 //! controller/  on the host: turns a Cluster into servers, agents or a virtual kubelet, and applies policies
 //! kubelet/     shared mode: runs an inner cluster's pods in its namespace on the host
 //! entrypoint/  what a server's or an agent's container does before it becomes `skiff server` or `skiff agent`
+//! manage/      what `skiff cluster` does on the host: waiting, updates, policies, Secrets, addresses
 //! credentials  an inner cluster's CAs and kubeconfigs; `endpoint` is where it is reached
 //! rest         the client of either API server
 //! ```
@@ -19,6 +20,7 @@ pub mod endpoint;
 pub mod entrypoint;
 mod error;
 pub mod kubelet;
+pub mod manage;
 pub mod names;
 mod reconciler;
 pub mod rest;
