@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_control_plane::etcd::{member, member_health, rejoin};
+use skiff_control_plane::etcd::{closing, member, member_health, rejoin};
 use skiff_control_plane::fallback_address::{self, RequiredAddress};
 use skiff_control_plane::join::{ServerUrl, learners};
 use skiff_control_plane::pki::{Pki, clock};
@@ -82,7 +82,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         ) {
             let (mut signals, dir) = (signals()?, config.layout.etcd());
             tokio::select! {
-                () = super::closing::wait(&dir) => {}
+                () = closing::wait(&dir) => {}
                 _ = signals.next() => return Ok(()),
             }
         }

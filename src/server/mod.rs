@@ -6,7 +6,6 @@ mod api;
 mod apiserver_args;
 mod audit;
 mod autonomy;
-mod closing;
 mod component_ports;
 mod components;
 pub(crate) mod config;

@@ -2,6 +2,7 @@
 //!
 //! K3s: `pkg/etcd`.
 
+pub mod closing;
 pub mod etcdctl;
 pub mod member;
 pub mod member_health;

@@ -7,8 +7,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns once this process has no RocksDB below `dir` open, or after [`TIMEOUT`].
-pub(super) async fn wait(dir: &Path) {
+/// Returns once this process has no RocksDB below `dir` open, or after a timeout.
+pub async fn wait(dir: &Path) {
     let Ok(dir) = dir.canonicalize() else { return };
     let closed = async {
         while is_open(&dir) {
