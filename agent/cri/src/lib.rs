@@ -73,7 +73,8 @@ pub fn socket_path(endpoint: &str) -> std::result::Result<PathBuf, EndpointError
     if path.is_absolute() { Ok(path.to_owned()) } else { Err(EndpointError(endpoint.to_owned())) }
 }
 
-fn channel(socket: &Path) -> Channel {
+/// A gRPC channel to the Unix socket of a runtime or a plugin, which connects at the first call.
+pub fn channel(socket: &Path) -> Channel {
     let socket = socket.to_owned();
     let connect = move |_| {
         let socket = socket.clone();

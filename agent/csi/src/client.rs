@@ -2,12 +2,10 @@
 //!
 //! Each call has a connection of its own, so a driver may restart at any time.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
-use tokio::net::UnixStream;
-use tonic::transport::{Channel, Endpoint};
+use skiff_cri::channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::pb::node_client::NodeClient;
@@ -50,20 +48,6 @@ macro_rules! call {
     ($self:ident, $method:ident, $name:literal, $message:expr, $secrets:expr) => {
         call!($self, NodeClient.$method, $name, $message, TIMEOUT, $secrets)
     };
-}
-
-/// A gRPC channel to a plugin's socket, which connects at the first call.
-pub fn channel(socket: &Path) -> Channel {
-    let socket = socket.to_owned();
-    let connect = move |_| {
-        let socket = socket.clone();
-        async move {
-            let named =
-                |e: std::io::Error| std::io::Error::new(e.kind(), format!("{}: {e}", socket.display()));
-            UnixStream::connect(&socket).await.map(TokioIo::new).map_err(named)
-        }
-    };
-    Endpoint::from_static("http://localhost").connect_with_connector_lazy(tower::service_fn(connect))
 }
 
 /// A driver's message without the secrets that it was sent, which some drivers quote with their command line.

@@ -31,11 +31,11 @@ use skiff_kube::events::Recorder;
 use skiff_kube::object_cache::ObjectCache;
 use tokio::sync::{Notify, watch};
 
-pub use client::channel as plugin_channel;
 pub use error::Error;
 pub use mount::Mount;
 pub use mount_table::supports_selinux_relabel;
 pub use plugin_manager::{PluginHandler, PluginInfo};
+pub use skiff_cri::channel as plugin_channel;
 
 /// The messages of `csi.v1` and `pluginregistration`.
 #[allow(clippy::all, unreachable_pub, dead_code)]
