@@ -24,7 +24,7 @@ mod sysctl;
 mod testing;
 pub mod vip;
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -169,11 +169,6 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     }
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     std::fs::create_dir_all(dir)?;
-    // The runtime watches the directory of CNI configurations, and ignores this extension.
-    let new = path.with_extension("new");
-    let mut file = std::fs::File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    std::fs::File::open(dir)?.sync_all()
+    // The runtime watches the directory of CNI configurations, and ignores the temporary file's extension.
+    skiff_files::replace(path, text.as_bytes(), 0o666)
 }

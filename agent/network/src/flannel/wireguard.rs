@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -59,13 +59,9 @@ impl Key {
                 Key::parse(&text).ok_or_else(|| io::Error::other("it is not 32 bytes in base64"))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let (key, new) = (Key(rand::random()).clamped(), path.with_extension("new"));
-                let _ = fs::remove_file(&new);
-                let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-                writeln!(file, "{}", key.base64())?;
-                file.sync_all()?;
-                fs::rename(new, path)?;
-                path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all()).map(|()| key)
+                let key = Key(rand::random()).clamped();
+                skiff_files::replace(path, format!("{}\n", key.base64()).as_bytes(), 0o600)?;
+                Ok(key)
             }
             Err(error) => Err(error),
         }
