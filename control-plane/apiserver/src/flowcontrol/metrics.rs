@@ -6,17 +6,13 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
-use skiff_metrics::register;
+use skiff_metrics::{gauges, register};
 
 use super::priority_level::Limits;
 
 const LABELS: [&str; 2] = ["priority_level", "flow_schema"];
 /// Upstream's bounds, in seconds.
 const BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
-
-fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    register(IntGaugeVec::new(Opts::new(name, help), labels))
-}
 
 fn counters(name: &str, help: &str, more: &[&str]) -> IntCounterVec {
     register(IntCounterVec::new(Opts::new(name, help), &[&LABELS[..], more].concat()))
