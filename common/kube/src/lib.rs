@@ -31,6 +31,7 @@ mod object;
 pub mod object_cache;
 pub mod ownership;
 pub mod pod;
+pub mod projection;
 pub mod quantity;
 pub mod raw;
 pub mod recovery;

@@ -11,6 +11,24 @@ use k8s_openapi::{Metadata, Resource};
 use crate::core::{self, ObjectReference};
 use crate::meta::ObjectMeta;
 
+/// Implements `Metadata` for a struct with a field `metadata`.
+#[macro_export]
+macro_rules! impl_metadata {
+    ($kind:ty) => {
+        impl $crate::Metadata for $kind {
+            type Ty = $crate::meta::ObjectMeta;
+
+            fn metadata(&self) -> &$crate::meta::ObjectMeta {
+                &self.metadata
+            }
+
+            fn metadata_mut(&mut self) -> &mut $crate::meta::ObjectMeta {
+                &mut self.metadata
+            }
+        }
+    };
+}
+
 /// An object of a known kind.
 ///
 /// Decoding and encoding are not generic, so that the code for a kind, which is large, is compiled once.

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use serde::Deserialize;
-use skiff_kube::core::{Container, ContainerPort, Pod, PodSpec, PodStatus};
+use skiff_kube::Object;
+use skiff_kube::core::Pod;
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::{is_sidecar, is_terminal, spec};
-use skiff_kube::{Metadata, Object, Resource};
+use skiff_kube::projection::decode_pod_network;
 
 use crate::spec::Protocol;
 
@@ -115,75 +115,12 @@ impl PodInfo {
     }
 }
 
-impl Resource for PodInfo {
-    const API_VERSION: &'static str = Pod::API_VERSION;
-    const GROUP: &'static str = Pod::GROUP;
-    const KIND: &'static str = Pod::KIND;
-    const VERSION: &'static str = Pod::VERSION;
-    const URL_PATH_SEGMENT: &'static str = Pod::URL_PATH_SEGMENT;
-    type Scope = <Pod as Resource>::Scope;
-}
-
-impl Metadata for PodInfo {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
-
-/// A pod without the parts of its spec that [`PodInfo::new`] does not read, which can be long.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PartialPod {
-    metadata: ObjectMeta,
-    spec: Option<PartialSpec>,
-    status: Option<PodStatus>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PartialSpec {
-    node_name: Option<String>,
-    host_network: Option<bool>,
-    init_containers: Option<Vec<PartialContainer>>,
-    containers: Option<Vec<PartialContainer>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PartialContainer {
-    ports: Option<Vec<ContainerPort>>,
-    restart_policy: Option<String>,
-}
-
-fn with_ports(containers: Option<Vec<PartialContainer>>) -> Vec<Container> {
-    let containers = containers.into_iter().flatten().filter(|container| container.ports.is_some());
-    containers
-        .map(|PartialContainer { ports, restart_policy }| Container {
-            ports,
-            restart_policy,
-            ..Container::default()
-        })
-        .collect()
-}
+skiff_kube::projection!(PodInfo, Pod);
 
 /// Stripped as it is decoded, and not by the informer's transform, so that a list never holds whole pods.
 impl Object for PodInfo {
     fn decode(json: &[u8]) -> Result<PodInfo, serde_json::Error> {
-        let PartialPod { metadata, spec, status } = skiff_kube::decode(json)?;
-        let spec = spec.map(|spec| PodSpec {
-            node_name: spec.node_name,
-            host_network: spec.host_network,
-            init_containers: Some(with_ports(spec.init_containers)),
-            containers: with_ports(spec.containers),
-            ..PodSpec::default()
-        });
-        Ok(PodInfo::new(&Pod { metadata, spec, status }))
+        Ok(PodInfo::new(&decode_pod_network(json)?))
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use serde::Deserialize;
-use skiff_kube::core::{ContainerPort, Pod, PodStatus};
+use skiff_kube::core::{ContainerPort, Pod};
 use skiff_kube::meta::ObjectMeta;
+use skiff_kube::projection::decode_pod_network;
 use skiff_kube::shared_informer::{SharedInformer, Subscription};
-use skiff_kube::{Api, Client, Metadata, Object, Resource, Selector, pod};
+use skiff_kube::{Api, Client, Object, Selector, pod};
 
 use crate::port::{Conflict, Port};
 
@@ -47,53 +47,14 @@ struct PodPorts {
     ports: Vec<ContainerPort>,
 }
 
-/// The rest of a spec, which can be long, is not decoded.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PartialPod {
-    metadata: ObjectMeta,
-    spec: Option<PartialSpec>,
-    status: Option<PodStatus>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PartialSpec {
-    init_containers: Option<Vec<PartialContainer>>,
-    containers: Option<Vec<PartialContainer>>,
-}
-
-#[derive(Deserialize)]
-struct PartialContainer {
-    ports: Option<Vec<ContainerPort>>,
-}
-
-impl Resource for PodPorts {
-    const API_VERSION: &'static str = Pod::API_VERSION;
-    const GROUP: &'static str = Pod::GROUP;
-    const KIND: &'static str = Pod::KIND;
-    const VERSION: &'static str = Pod::VERSION;
-    const URL_PATH_SEGMENT: &'static str = Pod::URL_PATH_SEGMENT;
-    type Scope = <Pod as Resource>::Scope;
-}
-
-impl Metadata for PodPorts {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
+skiff_kube::projection!(PodPorts, Pod);
 
 impl Object for PodPorts {
     fn decode(json: &[u8]) -> Result<PodPorts, serde_json::Error> {
-        let PartialPod { metadata, spec, status } = skiff_kube::decode(json)?;
+        let Pod { metadata, spec, status } = decode_pod_network(json)?;
         let running = spec.filter(|_| !pod::is_terminal(&Pod { status, ..Pod::default() }));
-        let lists = running.into_iter().flat_map(|spec| [spec.init_containers, spec.containers]).flatten();
+        let lists =
+            running.into_iter().flat_map(|spec| [spec.init_containers, Some(spec.containers)]).flatten();
         let ports = lists.flatten().flat_map(|container| container.ports.unwrap_or_default());
         let ObjectMeta { name, namespace, uid, resource_version, .. } = metadata;
         Ok(PodPorts {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{HasStatus, IntOrString, Metadata, NamespaceResourceScope, Object, Resource};
+use skiff_kube::{HasStatus, IntOrString, NamespaceResourceScope, Object, Resource};
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
@@ -166,17 +166,7 @@ macro_rules! kind {
             type Scope = NamespaceResourceScope;
         }
 
-        impl Metadata for $kind {
-            type Ty = ObjectMeta;
-
-            fn metadata(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-
-            fn metadata_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
+        skiff_kube::impl_metadata!($kind);
 
         impl Object for $kind {
             fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_kube::api::networking;
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::{ClusterResourceScope, Metadata, NamespaceResourceScope, Object, Resource};
+use skiff_kube::{ClusterResourceScope, NamespaceResourceScope, Object, Resource};
 
 pub use self::cluster::*;
 pub use self::policy::*;
@@ -95,17 +95,7 @@ macro_rules! kind {
             type Scope = $scope;
         }
 
-        impl Metadata for $kind {
-            type Ty = ObjectMeta;
-
-            fn metadata(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-
-            fn metadata_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
+        skiff_kube::impl_metadata!($kind);
 
         impl Object for $kind {
             fn decode(json: &[u8]) -> Result<Self, serde_json::Error> {
