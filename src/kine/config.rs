@@ -103,7 +103,7 @@ impl Config {
                 ..pool(settings)?
             },
             migrate_schema: migration(settings)?,
-            replica_dir: path(settings, "replica-dir"),
+            replica_dir: settings.path("replica-dir"),
             progress_interval: settings.duration("watch-progress-notify-interval").max(MIN_PROGRESS_INTERVAL),
             compaction: Plan::from_settings(settings)?,
             compaction_batch: batch,
@@ -113,15 +113,11 @@ impl Config {
     }
 }
 
-fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
-    Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from)
-}
-
 fn database_tls(settings: &Settings) -> TlsFiles {
     TlsFiles {
-        ca_file: path(settings, "ca-file"),
-        cert_file: path(settings, "cert-file"),
-        key_file: path(settings, "key-file"),
+        ca_file: settings.path("ca-file"),
+        cert_file: settings.path("cert-file"),
+        key_file: settings.path("key-file"),
         skip_verify: settings.bool("skip-verify"),
     }
 }

@@ -2,6 +2,7 @@
 //! both.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::file;
@@ -281,6 +282,11 @@ impl Settings {
     /// The value of a duration flag.
     pub fn duration(&self, name: &str) -> Duration {
         value::duration(self.text(name)).unwrap_or_default()
+    }
+
+    /// The value as a path; `None` if it is empty.
+    pub fn path(&self, name: &str) -> Option<PathBuf> {
+        Some(self.text(name)).filter(|text| !text.is_empty()).map(PathBuf::from)
     }
 
     /// The value of a list flag.

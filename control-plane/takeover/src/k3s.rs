@@ -161,10 +161,8 @@ impl K3s {
     }
 
     fn endpoint(&self, text: &str) -> Result<Endpoint, String> {
-        let path =
-            |flag: &str| Some(self.settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
-        let [ca_file, cert_file, key_file] =
-            ["datastore-cafile", "datastore-certfile", "datastore-keyfile"].map(path);
+        let [ca_file, cert_file, key_file] = ["datastore-cafile", "datastore-certfile", "datastore-keyfile"]
+            .map(|flag| self.settings.path(flag));
         Endpoint::parse(text, TlsFiles { ca_file, cert_file, key_file, skip_verify: false })
             .map_err(|error| format!("K3s's database: {error}"))
     }

@@ -1,7 +1,5 @@
 //! The TLS flags of `skiff etcd` and `skiff kine`.
 
-use std::path::PathBuf;
-
 use rustls::SupportedProtocolVersion;
 use skiff_net::tls::{KeyFiles, TlsOptions};
 
@@ -10,7 +8,7 @@ use crate::cli::Settings;
 /// The flags of the client port.
 pub(crate) fn for_clients(settings: &Settings) -> Result<TlsOptions, String> {
     let mut options = read(settings, "", "client-cert-auth")?;
-    options.crl = path(settings, "client-crl-file");
+    options.crl = settings.path("client-crl-file");
     options.allowed_hosts = settings.list("client-cert-allowed-hostname");
     check(options, "")
 }
@@ -18,7 +16,7 @@ pub(crate) fn for_clients(settings: &Settings) -> Result<TlsOptions, String> {
 /// The flags of the traffic between peers.
 pub(crate) fn for_peers(settings: &Settings) -> Result<TlsOptions, String> {
     let mut options = read(settings, "peer-", "peer-client-cert-auth")?;
-    options.crl = path(settings, "peer-crl-file");
+    options.crl = settings.path("peer-crl-file");
     options.client = key_files(settings, "peer-client-cert-file", "peer-client-key-file")?;
     options.allowed_names = settings.list("peer-cert-allowed-cn");
     options.allowed_hosts = settings.list("peer-cert-allowed-hostname");
@@ -30,7 +28,7 @@ pub(crate) fn for_peers(settings: &Settings) -> Result<TlsOptions, String> {
 pub(crate) fn for_kine(settings: &Settings) -> Result<TlsOptions, String> {
     let options = TlsOptions {
         server: key_files(settings, "server-cert-file", "server-key-file")?,
-        ca: path(settings, "trusted-ca-file"),
+        ca: settings.path("trusted-ca-file"),
         ..TlsOptions::none()
     };
     if options.ca.is_some() && options.server.is_none() {
@@ -45,7 +43,7 @@ pub(crate) fn for_kine(settings: &Settings) -> Result<TlsOptions, String> {
 
 fn read(settings: &Settings, prefix: &str, auth: &str) -> Result<TlsOptions, String> {
     let flag = |name: &str| format!("{prefix}{name}");
-    let ca = path(settings, &flag("trusted-ca-file"));
+    let ca = settings.path(&flag("trusted-ca-file"));
     if settings.bool(auth) && ca.is_none() {
         return Err(format!("--{auth} needs --{prefix}trusted-ca-file: the CA bundle to trust"));
     }
@@ -86,12 +84,8 @@ fn check(mut options: TlsOptions, prefix: &str) -> Result<TlsOptions, String> {
     Ok(options)
 }
 
-fn path(settings: &Settings, flag: &str) -> Option<PathBuf> {
-    Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from)
-}
-
 fn key_files(settings: &Settings, cert_flag: &str, key_flag: &str) -> Result<Option<KeyFiles>, String> {
-    match (path(settings, cert_flag), path(settings, key_flag)) {
+    match (settings.path(cert_flag), settings.path(key_flag)) {
         (Some(cert), Some(key)) => Ok(Some(KeyFiles { cert, key })),
         (None, None) => Ok(None),
         (Some(_), None) => Err(format!("--{cert_flag} needs --{key_flag}")),

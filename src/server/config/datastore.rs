@@ -1,6 +1,5 @@
 //! The flags that select the datastore.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use skiff_control_plane::etcd::member_health::UNREACHABLE_AFTER;
@@ -68,11 +67,10 @@ pub(super) fn datastore(
     warnings: &mut Vec<String>,
 ) -> Result<Option<Datastore>, String> {
     warn_of_unused(settings, warnings);
-    let path = |flag: &str| Some(settings.text(flag)).filter(|text| !text.is_empty()).map(PathBuf::from);
     let tls = TlsFiles {
-        ca_file: path("datastore-cafile"),
-        cert_file: path("datastore-certfile"),
-        key_file: path("datastore-keyfile"),
+        ca_file: settings.path("datastore-cafile"),
+        cert_file: settings.path("datastore-certfile"),
+        key_file: settings.path("datastore-keyfile"),
         skip_verify: false,
     };
     let text = match settings.text("datastore-endpoint") {
