@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use skiff_files::blocking_io;
 use skiff_token::wire;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -120,7 +121,7 @@ where
         Ok(served) => served,
         Err(_) => {
             let file = file.clone();
-            match blocking(move || load(&file)).await {
+            match blocking_io(move || load(&file)).await {
                 Ok(kept) => kept.into_iter().for_each(publish),
                 Err(error) => tracing::warn!(%error, "ignoring the saved cluster configuration"),
             }
@@ -128,7 +129,7 @@ where
         }
     };
     let bytes = serde_json::to_vec_pretty(&served);
-    if let Err(error) = blocking(move || files::write(&file, &bytes?, Readers::All)).await {
+    if let Err(error) = blocking_io(move || files::write(&file, &bytes?, Readers::All)).await {
         tracing::warn!(%error, "failed to save the cluster configuration");
     }
     publish(served);
@@ -157,10 +158,6 @@ async fn fetch<T: DeserializeOwned>(identity: &Identity) -> T {
 fn load<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
     let Some(bytes) = files::read(file, MAX_BYTES)? else { return Ok(None) };
     serde_json::from_slice(&bytes).map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
 }
 
 #[cfg(test)]

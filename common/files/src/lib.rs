@@ -29,6 +29,16 @@ pub async fn try_blocking<T: Send + 'static>(
     spawn_blocking(work).await.map_err(|error| format!("background task failed: {error}"))?
 }
 
+/// The same for work that fails with an I/O error.
+///
+/// # Errors
+/// As [`try_blocking`].
+pub async fn blocking_io<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await?
+}
+
 /// The directory that a file is in. The parent of a bare name is empty, and cannot be opened.
 pub fn parent_dir(file: &Path) -> &Path {
     file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))

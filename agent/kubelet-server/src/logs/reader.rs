@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_files::blocking_io;
+
 use super::decoder::{Decoder, Filter};
 use super::file;
 use super::follow::Follow;
@@ -32,10 +34,6 @@ pub(super) struct Reader {
     follow: Option<Follow>,
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
-}
-
 impl Reader {
     pub(super) async fn open(
         path: &Path,
@@ -43,7 +41,7 @@ impl Reader {
         follow: Option<Follow>,
     ) -> io::Result<Reader> {
         let (owned, tail_lines) = (path.to_owned(), options.tail_lines);
-        let (file, range) = blocking(move || {
+        let (file, range) = blocking_io(move || {
             let file = file::open(&owned)?;
             let range = match tail_lines {
                 Some(count) => file::last_records(&file, count)?,
@@ -68,7 +66,7 @@ impl Reader {
     pub(super) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         while self.remaining_bytes > 0 {
             let (file, unread) = (self.file.clone(), self.unread.clone());
-            let chunk = blocking(move || file::read(&file, unread)).await?;
+            let chunk = blocking_io(move || file::read(&file, unread)).await?;
             if chunk.is_empty() && !(self.follows && self.advance().await?) {
                 break;
             }
@@ -93,7 +91,7 @@ impl Reader {
         }
         let (path, file) = (self.path.clone(), self.file.clone());
         let (successor, metadata) =
-            blocking(move || Ok((file::successor(&path, &file)?, file.metadata()?))).await?;
+            blocking_io(move || Ok((file::successor(&path, &file)?, file.metadata()?))).await?;
         if successor.is_some() {
             self.successor = successor;
             let quiet = metadata.modified()?.elapsed().unwrap_or_default();
