@@ -390,7 +390,7 @@ async fn exists(client: &Client, key: &'static [u8]) -> Result<bool, Error> {
     client.retry(call).await.map(|response| response.count > 0).map_err(Error::Etcd)
 }
 
-fn operation(change: &Change) -> pb::RequestOp {
+pub(super) fn operation(change: &Change) -> pb::RequestOp {
     use pb::request_op::Request;
     let request = match change {
         Change::Put(key, value, lease) => Request::RequestPut(pb::PutRequest {

@@ -235,22 +235,7 @@ mod tests {
     use skiff_store::pb::skiff::v1::command::Op;
 
     use super::*;
-
-    fn op(change: &Change) -> pb::RequestOp {
-        use pb::request_op::Request;
-        let request = match change {
-            Change::Put(key, value, lease) => Request::RequestPut(pb::PutRequest {
-                key: key.clone(),
-                value: value.clone(),
-                lease: *lease,
-                ..Default::default()
-            }),
-            Change::Delete(key) => {
-                Request::RequestDeleteRange(pb::DeleteRangeRequest { key: key.clone(), ..Default::default() })
-            }
-        };
-        pb::RequestOp { request: Some(request) }
-    }
+    use crate::migrate::etcd_target::operation;
 
     /// A store that assigns revisions as etcd does.
     struct Store {
@@ -272,7 +257,8 @@ mod tests {
         }
 
         fn change(&mut self, changes: &[Change]) {
-            let txn = pb::TxnRequest { success: changes.iter().map(op).collect(), ..Default::default() };
+            let txn =
+                pb::TxnRequest { success: changes.iter().map(operation).collect(), ..Default::default() };
             self.run(Op::Txn(txn));
         }
 
