@@ -14,6 +14,8 @@ pub(crate) struct SecureServing {
     pub(crate) component: Component,
     pub(crate) address: SocketAddr,
     pub(crate) tls: TlsArgs,
+    /// The names and values of all the component's flags, for `/flagz`.
+    pub(crate) flags: Vec<(String, String)>,
 }
 
 impl SecureServing {
@@ -29,7 +31,8 @@ impl SecureServing {
             Component::Scheduler => 10259,
         };
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
-        let mut serving = SecureServing { component, address, tls: TlsArgs::default() };
+        let flags = args.iter().map(|arg| (arg.name.clone(), arg.value.clone())).collect();
+        let mut serving = SecureServing { component, address, tls: TlsArgs::default(), flags };
         let mut is_valid = true;
         args.retain(|arg| match serving.set(arg) {
             Ok(is_taken) => !is_taken,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::pki::{Ca, Pki};
 use skiff_controllers::Component;
+use skiff_kube::zpages::ZPages;
 use skiff_net::endpoint::{Endpoint, Scheme};
 use skiff_net::serve::{Listener, Port, Stop, bind, serve};
 use skiff_net::tls::{KeyFiles, ServerTls, TlsOptions};
@@ -35,7 +36,8 @@ pub(super) fn start(
             Component::Scheduler => &["leader_election_", "scheduler_"],
         };
         let name = serving.component.name();
-        let router = api::with_identity(server.component_router(prefixes));
+        let zpages = ZPages::new(name, skiff_kubelet::VERSION, serving.flags.clone());
+        let router = api::with_identity(server.component_router(prefixes, zpages));
         let tls = TlsOptions {
             server: Some(KeyFiles {
                 cert: pki.file("serving-kube-apiserver", "crt"),

@@ -58,8 +58,14 @@ fn the_control_plane_serves_each_component_its_series_to_authorized_users() {
             curl(&format!("{flags} -o /dev/null -w '%{{http_code}}'"), port, path).unwrap()
         };
         eventually("it is healthy", || expect_eq(status("", "/healthz"), "200"));
-        for path in ["/metrics", "/metrics/slis"] {
+        for path in ["/metrics", "/metrics/slis", "/statusz", "/flagz"] {
             assert_eq!([status("", path), status(&nobody, path)], ["401", "403"], "{port}{path}");
+        }
+    }
+    for (port, component) in [(10257, "kube-controller-manager"), (10259, "kube-scheduler")] {
+        for page in ["statusz", "flagz"] {
+            let text = curl(&monitor, port, &format!("/{page}")).unwrap();
+            assert!(text.contains(&format!("{component} {page}")), "{text}");
         }
     }
     eventually("the metrics API counts as available", || {

@@ -1,5 +1,5 @@
-//! The HTTPS port of the controller manager or the scheduler: health for everybody, and metrics for the users that
-//! the API server authorizes.
+//! The HTTPS port of the controller manager or the scheduler: health for everybody, and metrics, `/statusz` and
+//! `/flagz` for the users that the API server authorizes.
 //!
 //! Upstream: `k8s.io/controller-manager/app/serve.go`, with delegated authentication and authorization.
 
@@ -10,10 +10,12 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use skiff_kube::zpages::ZPages;
 
 use super::health::{Checks, TEXT};
 use super::metrics;
 use super::negotiate::ResponseFormat;
+use super::non_resource::zpage;
 use super::path::Parameters;
 use super::request_info::RequestInfo;
 use super::response::{error_response, plain};
@@ -25,13 +27,14 @@ struct ComponentPort {
     server: Arc<ApiServer>,
     prefixes: &'static [&'static str],
     checks: Checks,
+    zpages: ZPages,
 }
 
 impl ApiServer {
     /// The router of a component whose own metrics have these prefixes. It gets client certificates as
     /// [`ApiServer::router`] does.
-    pub fn component_router(self: &Arc<Self>, prefixes: &'static [&'static str]) -> Router {
-        let port = ComponentPort { server: self.clone(), prefixes, checks: Checks::of_component() };
+    pub fn component_router(self: &Arc<Self>, prefixes: &'static [&'static str], zpages: ZPages) -> Router {
+        let port = ComponentPort { server: self.clone(), prefixes, checks: Checks::of_component(), zpages };
         Router::new().fallback(handle).with_state(Arc::new(port))
     }
 }
@@ -59,6 +62,10 @@ impl ComponentPort {
             ["metrics", "slis"] => {
                 self.authorize(parts).await?;
                 Ok(self.server.slis(&self.checks).await)
+            }
+            [page @ ("statusz" | "flagz")] => {
+                self.authorize(parts).await?;
+                Ok(zpage(&self.zpages, page, parts, &["/flagz", "/healthz", "/livez", "/metrics", "/readyz"]))
             }
             _ => Ok(plain(StatusCode::NOT_FOUND, TEXT, "404 page not found\n")),
         }

@@ -6,6 +6,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::Value;
+use skiff_kube::zpages::ZPages;
 
 use super::discovery::{self, Served};
 use super::negotiate::{Media, ResponseFormat};
@@ -40,13 +41,8 @@ impl ApiServer {
                 return Ok(plain(StatusCode::OK, "text/plain; charset=utf-8", table));
             }
             [page @ ("statusz" | "flagz")] => {
-                let accept = parts.headers.get("accept").and_then(|value| value.to_str().ok()).unwrap_or("");
                 let paths = ["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version"];
-                let (content_type, text) = match *page {
-                    "flagz" => self.zpages.flagz(accept),
-                    _ => self.zpages.statusz(accept, &paths),
-                };
-                return Ok(plain(StatusCode::OK, content_type, text));
+                return Ok(zpage(&self.zpages, page, parts, &paths));
             }
             ["version"] => Some(self.version.clone()),
             ["openid", "v1", "jwks"] => Some(self.tokens.public()),
@@ -105,4 +101,14 @@ fn paths(served: Served<'_>) -> Value {
     ];
     paths.extend(own.map(str::to_owned));
     serde_json::json!({ "paths": paths })
+}
+
+/// `/flagz` or `/statusz`, which lists `paths`.
+pub(super) fn zpage(zpages: &ZPages, page: &str, parts: &Parts, paths: &[&str]) -> Response {
+    let accept = parts.headers.get("accept").and_then(|value| value.to_str().ok()).unwrap_or("");
+    let (content_type, text) = match page {
+        "flagz" => zpages.flagz(accept),
+        _ => zpages.statusz(accept, paths),
+    };
+    plain(StatusCode::OK, content_type, text)
 }
