@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::HeaderMap;
+use skiff_tracing::TraceParent;
 use tonic::Code;
 
 /// Takes spans that have ended; must not block.
@@ -76,8 +77,10 @@ impl Tracing {
 
     /// Begins a span, if the request is to leave one.
     pub(crate) fn begin(&self, headers: &HeaderMap) -> Option<Box<Open>> {
-        let place = match headers.get("traceparent").and_then(|value| parse(value.as_bytes())) {
-            Some((place, sampled)) => sampled.then_some(place)?,
+        let place = match TraceParent::extract(headers) {
+            Some(TraceParent { trace_id, span_id, is_sampled }) => {
+                is_sampled.then_some(Place { trace_id, parent_id: Some(span_id) })?
+            }
             None if self.per_million > 0 && rand::random_range(0..1_000_000) < self.per_million => {
                 Place { trace_id: rand::random(), parent_id: None }
             }
@@ -111,43 +114,6 @@ impl Open {
     }
 }
 
-/// Reads a `traceparent`: version, trace, parent, flags, in hex. `None` for
-/// what the standard tells to ignore.
-fn parse(header: &[u8]) -> Option<(Place, bool)> {
-    const LENGTH: usize = 55;
-    let text = std::str::from_utf8(header).ok()?;
-    let mut parts = text.get(..LENGTH)?.split('-');
-    let version = hex::<1>(parts.next()?)?[0];
-    let trace_id = hex::<16>(parts.next()?)?;
-    let parent_id = hex::<8>(parts.next()?)?;
-    let flags = hex::<1>(parts.next()?)?[0];
-    // Later versions may have more to say behind another dash.
-    let whole = match version {
-        0 => text.len() == LENGTH,
-        0xff => false,
-        _ => text.len() == LENGTH || text.as_bytes()[LENGTH] == b'-',
-    };
-    let usable = whole && parts.next().is_none() && trace_id != [0; 16] && parent_id != [0; 8];
-    usable.then_some((Place { trace_id, parent_id: Some(parent_id) }, flags & 1 != 0))
-}
-
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let bytes = text.as_bytes();
-    if bytes.len() != 2 * N {
-        return None;
-    }
-    let mut out = [0; N];
-    for (out, pair) in out.iter_mut().zip(bytes.chunks_exact(2)) {
-        *out = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(out)
-}
-
 #[cfg(test)]
 mod tests {
     use parking_lot::Mutex;
@@ -156,34 +122,6 @@ mod tests {
 
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     const PARENT: &str = "00f067aa0ba902b7";
-
-    #[test]
-    fn reads_what_the_standard_allows_and_nothing_else() {
-        let (place, sampled) = parse(format!("00-{TRACE}-{PARENT}-01").as_bytes()).unwrap();
-        assert_eq!(place.trace_id[..2], [0x4b, 0xf9]);
-        assert_eq!(place.parent_id.unwrap()[6..], [0x02, 0xb7]);
-        assert!(sampled);
-        assert!(!parse(format!("00-{TRACE}-{PARENT}-00").as_bytes()).unwrap().1);
-        assert!(parse(format!("01-{TRACE}-{PARENT}-03-more").as_bytes()).unwrap().1);
-        let zeros = "0".repeat(32);
-        for wrong in [
-            String::new(),
-            "00".to_owned(),
-            format!("ff-{TRACE}-{PARENT}-01"),
-            format!("00-{TRACE}-{PARENT}-01-more"),
-            format!("01-{TRACE}-{PARENT}-01more"),
-            format!("00-{zeros}-{PARENT}-01"),
-            format!("00-{TRACE}-0000000000000000-01"),
-            format!("00-{}-{PARENT}-01", TRACE.to_uppercase()),
-            format!("00-{TRACE}-{PARENT}-0x"),
-            format!("00_{TRACE}_{PARENT}_01"),
-            format!("00-{TRACE}-{PARENT}-ä"),
-            "-".repeat(60),
-        ] {
-            assert_eq!(parse(wrong.as_bytes()), None, "{wrong}");
-        }
-        assert_eq!(parse(&[0xff; 55]), None);
-    }
 
     #[derive(Default)]
     struct Kept(Mutex<Vec<Span>>);

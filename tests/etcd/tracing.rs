@@ -1,68 +1,24 @@
 //! Spans of requests, as a collector receives them.
 
-use std::sync::{Arc, Mutex};
+#[path = "../../common/tracing/tests/support/collector.rs"]
+mod collector;
+
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use skiff_telemetry::otlp::pb as otlp;
 use skiff_test_support::pb::etcdserverpb::{PutRequest, PutResponse};
 use skiff_test_support::{Member, Program, Scratch, ports};
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use otlp::trace_service_server::{TraceService, TraceServiceServer};
+use collector::{Collector, attribute};
 use otlp::value::Value;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
-
-/// Keeps what it receives.
-#[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<otlp::ExportTraceServiceRequest>>>);
-
-#[tonic::async_trait]
-impl TraceService for Collector {
-    async fn export(
-        &self,
-        request: Request<otlp::ExportTraceServiceRequest>,
-    ) -> Result<Response<otlp::ExportTraceServiceResponse>, Status> {
-        self.0.lock().unwrap().push(request.into_inner());
-        Ok(Response::new(otlp::ExportTraceServiceResponse::default()))
-    }
-}
-
-impl Collector {
-    fn serve(port: u16) -> Collector {
-        let collector = Collector::default();
-        let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
-        tokio::spawn(server.serve(([127, 0, 0, 1], port).into()));
-        collector
-    }
-
-    fn spans(&self) -> Vec<otlp::Span> {
-        let requests = self.0.lock().unwrap();
-        let scopes = requests.iter().flat_map(|r| &r.resource_spans).flat_map(|r| &r.scope_spans);
-        scopes.flat_map(|scope| scope.spans.clone()).collect()
-    }
-
-    /// Waits for the spans of a method.
-    async fn wait_for(&self, name: &str, count: usize) -> Vec<otlp::Span> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let found: Vec<_> = self.spans().into_iter().filter(|span| span.name == name).collect();
-            if found.len() >= count {
-                return found;
-            }
-            assert!(Instant::now() < deadline, "{} of {count} spans of {name}", found.len());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
-}
-
-fn attribute<'a>(attributes: &'a [otlp::KeyValue], key: &str) -> Option<&'a Value> {
-    attributes.iter().find(|a| a.key == key)?.value.as_ref()?.value.as_ref()
-}
 
 async fn member(scratch: &Scratch, flags: &[&str]) -> Member {
     let program = Program::Skiff(env!("CARGO_BIN_EXE_skiff").into());
@@ -100,7 +56,7 @@ async fn requests_of_a_sampled_trace_leave_spans_in_it() {
     ];
     // The collector comes later than the member: what waits for it is sent on, or counted.
     let member = member(&scratch, &flags).await;
-    let collector = Collector::serve(port);
+    let collector = Collector::serve(TcpListener::bind(("127.0.0.1", port)).unwrap());
     let channel = channel(&member).await;
     put(&channel, "k", Some(format!("00-{TRACE}-{PARENT}-00"))).await.unwrap();
     put(&channel, "k", None).await.unwrap();
@@ -135,7 +91,7 @@ async fn requests_of_a_sampled_trace_leave_spans_in_it() {
 async fn the_rate_samples_requests_without_a_trace_and_the_last_spans_are_sent() {
     let scratch = Scratch::new("tracing-rate");
     let port = ports::free_port();
-    let collector = Collector::serve(port);
+    let collector = Collector::serve(TcpListener::bind(("127.0.0.1", port)).unwrap());
     let address = format!("--distributed-tracing-address=127.0.0.1:{port}");
     let flags = ["--enable-distributed-tracing", &address, "--distributed-tracing-sampling-rate=1000000"];
     let mut member = member(&scratch, &flags).await;

@@ -1,5 +1,5 @@
-//! Exports spans to an OpenTelemetry collector (`--enable-distributed-tracing`) by OTLP over gRPC, without TLS
-//! as etcd does. Upstream: etcd's `server/embed/config_tracing.go`.
+//! Exports spans to an OpenTelemetry collector by OTLP over gRPC, without TLS as etcd and Kubernetes do.
+//! Upstream: etcd's `server/embed/config_tracing.go`.
 //!
 //! Requests push their spans to a bounded queue and never block. Spans that do not fit, or that the collector
 //! rejects, are dropped and counted.
@@ -86,11 +86,15 @@ pub struct Span {
 }
 
 /// The sending end of the exporter's queue.
-pub struct Queue(mpsc::Sender<Span>);
+pub struct Queue(pub(crate) mpsc::Sender<pb::Span>);
 
 impl Queue {
     /// Queues a span, or drops and counts it if the queue is full. Never blocks.
     pub fn push(&self, span: Span) {
+        self.push_encoded(encode(span));
+    }
+
+    pub(crate) fn push_encoded(&self, span: pb::Span) {
         if self.0.try_send(span).is_err() {
             DROPPED.inc();
         }
@@ -99,7 +103,7 @@ impl Queue {
 
 /// Exports the queued spans in batches.
 pub struct Exporter {
-    spans: mpsc::Receiver<Span>,
+    spans: mpsc::Receiver<pb::Span>,
     client: TraceServiceClient<Channel>,
     resource: pb::Resource,
     /// The last export failed; logged once until one succeeds.
@@ -112,15 +116,18 @@ pub struct Exporter {
 /// The address is invalid.
 pub fn start(options: &TracingOptions) -> Result<(Queue, Exporter), String> {
     let endpoint = Endpoint::from_shared(format!("http://{}", options.address))
-        .map_err(|error| format!("--distributed-tracing-address {:?}: {error}", options.address))?
-        .timeout(SEND_TIMEOUT)
-        .connect_timeout(SEND_TIMEOUT);
+        .map_err(|error| format!("--distributed-tracing-address {:?}: {error}", options.address))?;
+    Ok(connect(endpoint, &options.service_name, &options.instance_id))
+}
+
+pub(crate) fn connect(endpoint: Endpoint, service_name: &str, instance_id: &str) -> (Queue, Exporter) {
+    let endpoint = endpoint.timeout(SEND_TIMEOUT).connect_timeout(SEND_TIMEOUT);
     LazyLock::force(&DROPPED);
     LazyLock::force(&EXPORTED);
     let (sender, spans) = mpsc::channel(QUEUE);
-    let mut attributes = vec![text("service.name", &options.service_name)];
-    if !options.instance_id.is_empty() {
-        attributes.push(text("service.instance.id", &options.instance_id));
+    let mut attributes = vec![text("service.name", service_name)];
+    if !instance_id.is_empty() {
+        attributes.push(text("service.instance.id", instance_id));
     }
     let exporter = Exporter {
         spans,
@@ -128,7 +135,7 @@ pub fn start(options: &TracingOptions) -> Result<(Queue, Exporter), String> {
         resource: pb::Resource { attributes },
         failing: false,
     };
-    Ok((Queue(sender), exporter))
+    (Queue(sender), exporter)
 }
 
 impl Exporter {
@@ -166,10 +173,9 @@ impl Exporter {
         }
     }
 
-    async fn send(&mut self, batch: Vec<Span>) {
-        let count = batch.len() as u64;
+    async fn send(&mut self, spans: Vec<pb::Span>) {
+        let count = spans.len() as u64;
         let scope = pb::Scope { name: "skiff".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
-        let spans = batch.into_iter().map(encode).collect();
         let request = pb::ExportTraceServiceRequest {
             resource_spans: vec![pb::ResourceSpans {
                 resource: Some(self.resource.clone()),
@@ -200,15 +206,15 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-fn text(key: &str, value: &str) -> pb::KeyValue {
+pub(crate) fn text(key: &str, value: &str) -> pb::KeyValue {
     attribute(key, pb::value::Value::StringValue(value.to_owned()))
 }
 
-fn attribute(key: &str, value: pb::value::Value) -> pb::KeyValue {
+pub(crate) fn attribute(key: &str, value: pb::value::Value) -> pb::KeyValue {
     pb::KeyValue { key: key.to_owned(), value: Some(pb::Value { value: Some(value) }) }
 }
 
-fn nanos(time: SystemTime) -> u64 {
+pub(crate) fn nanos(time: SystemTime) -> u64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
