@@ -136,7 +136,7 @@ pub(crate) static APISERVER: Component = Component {
              max-mutating-requests-inflight max-requests-inflight min-request-timeout peer-* \
              requestheader-uid-headers runtime-config-emulation-forward-compatible secure-port \
              service-cluster-ip-range shutdown-* storage-* \
-             tracing-config-file watch-cache watch-cache-sizes",
+             watch-cache watch-cache-sizes",
             Harmless,
         ),
     ],

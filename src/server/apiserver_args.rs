@@ -18,6 +18,7 @@ use crate::component_args::{APISERVER, Arg, ArgError, TlsArgs, values_with_defau
 use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
 use skiff_net::tls::SniCertificate;
+use skiff_tracing::TracingConfiguration;
 
 const FLAG: &str = "kube-apiserver-arg";
 const ISSUER: &str = "service-account-issuer";
@@ -49,6 +50,7 @@ pub(super) struct ApiServerArgs {
     reloads_encryption_config: bool,
     request_timeout: Option<Duration>,
     prefers_external_ip: bool,
+    pub(super) tracing: Option<TracingConfiguration>,
 }
 
 /// `service-account-signing-key-file` and `service-account-key-file`.
@@ -67,7 +69,7 @@ impl ServiceKeyFiles {
 }
 
 impl ApiServerArgs {
-    /// Reads them, but not the files that they name; those without effect are added to `warnings`.
+    /// Reads them, and of their files only that of tracing; those without effect are added to `warnings`.
     ///
     /// # Errors
     /// The first that is refused or has a bad value.
@@ -98,6 +100,9 @@ impl ApiServerArgs {
                 "encryption-provider-config" => args.encryption_config = path(),
                 "encryption-provider-config-automatic-reload" => {
                     args.reloads_encryption_config = arg.bool()?
+                }
+                "tracing-config-file" => {
+                    args.tracing = path().and_then(|path| tracing_config(&path, warnings))
                 }
                 "service-account-signing-key-file" => args.service_keys.signing = path(),
                 KEY_FILE => args.service_keys.checking.extend(path()),
@@ -190,6 +195,15 @@ impl ApiServerArgs {
             }
         })
     }
+}
+
+/// An invalid file is only a warning, because releases without tracing start with any.
+fn tracing_config(path: &Path, warnings: &mut Vec<String>) -> Option<TracingConfiguration> {
+    let config = TracingConfiguration::read(path);
+    if let Err(error) = &config {
+        warnings.push(format!("--{FLAG} tracing-config-file has no effect: {}: {error}", path.display()));
+    }
+    config.ok()
 }
 
 /// With K3s's default. A mode that the flags repeat counts once.

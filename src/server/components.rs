@@ -224,6 +224,9 @@ async fn start_api(
     if let Some(reloader) = config.apiserver.reloader(api.clone(), stop.clone()) {
         ports.spawn(reloader);
     }
+    if let Some(tracing) = &config.apiserver.tracing {
+        ports.spawn(api.start_tracing(tracing, &identity.node));
+    }
     let audited = api.clone();
     ports.spawn(async move { audited.run_audit_webhook().await });
     api.prepare().await;

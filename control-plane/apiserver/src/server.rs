@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use skiff_kube::ObjectKey;
 use skiff_kube::zpages::ZPages;
 use skiff_store_api::Store;
+use skiff_tracing::Tracer;
 use tokio::sync::watch;
 
 use crate::admission::{self, AdmissionConfig};
@@ -112,6 +113,7 @@ pub struct ApiServer {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) audit: Option<Arc<Audit>>,
+    pub(crate) tracer: OnceLock<Tracer>,
     pub(crate) documents: OpenApiCache,
     pub(crate) flow_control: FlowControl,
     pub(crate) request_timeout: Duration,
@@ -196,6 +198,7 @@ impl ApiServer {
             authorizer,
             tokens,
             audit: options.audit.map(Arc::new),
+            tracer: OnceLock::new(),
             documents: OpenApiCache::default(),
             flow_control: FlowControl::new(options.seats),
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),

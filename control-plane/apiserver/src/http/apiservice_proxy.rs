@@ -69,6 +69,7 @@ impl ApiServer {
         let upgrade = parts.headers.get(header::UPGRADE).cloned();
         let upgrade = parts.extensions.remove::<OnUpgrade>().zip(upgrade);
         set_identity_headers(&mut parts.headers, user)?;
+        skiff_tracing::inject(&mut parts.headers);
         if let Some((_, protocol)) = &upgrade {
             parts.headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
             parts.headers.insert(header::UPGRADE, protocol.clone());

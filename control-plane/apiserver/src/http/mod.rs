@@ -1,4 +1,4 @@
-//! The HTTP filter chain (authentication, impersonation, audit, flow control, authorization) and the handlers.
+//! The HTTP filter chain (authentication, tracing, impersonation, audit, flow control, authorization) and the handlers.
 //!
 //! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `pacing`, `response`: parsing requests and encoding responses.
 //! * `handlers`, `watch`: the verbs of resources.
@@ -40,6 +40,7 @@ mod response;
 mod reviews;
 mod timeout;
 mod token_request;
+mod traces;
 mod unauthenticated;
 mod watch;
 
@@ -59,6 +60,7 @@ use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
 use skiff_apimachinery::json;
 use skiff_apimachinery::limits::Meter;
+use skiff_tracing::Span;
 
 use self::body::read;
 use self::connect::{Route, Session};
@@ -91,6 +93,8 @@ struct RequestState {
     warnings: Vec<String>,
     /// Whether a large response is compressed.
     gzip: bool,
+    /// `None` while tracing is off.
+    span: Option<Span>,
 }
 
 impl ApiServer {
@@ -150,6 +154,7 @@ impl ApiServer {
             flow: None,
             warnings: Vec::new(),
             gzip: false,
+            span: None,
         };
         let began = Instant::now();
         let is_patch = parts.method == "PATCH";
@@ -163,6 +168,9 @@ impl ApiServer {
             audit_event.annotate(annotations);
         }
         let mut answer = answer.unwrap_or_else(|error| error_response(&error, wanted));
+        if let Some(span) = state.span.take() {
+            traces::end(span, answer.status(), state.audit_event.as_ref());
+        }
         add_warnings(&mut answer, &state.warnings);
         if let Some(flow) = &state.flow {
             flow.set_response_headers(answer.headers_mut());
@@ -243,6 +251,9 @@ impl ApiServer {
         let real = self.audit.as_ref().map(|_| user.clone());
         let real = real.as_ref();
         let info = RequestInfo::new(&parts.method, &parts.uri)?;
+        if let Some(tracer) = self.tracer.get() {
+            state.span.insert(traces::start(tracer, &parts, &info, &user)).backdate(began.elapsed());
+        }
         let user = impersonated(&info.authorizer_attributes(&user), &parts.headers, &self.authorizer)
             .await
             .inspect_err(|_| {
@@ -256,7 +267,9 @@ impl ApiServer {
             true => None,
             false => Some(timeout::parse(Parameters::of(&parts.uri)?.get("timeout"), self.request_timeout)?),
         };
+        let traced = state.span.as_ref().and_then(Span::context);
         let routed = pin!(self.route(&info, (user, real), parts, body, state));
+        let routed = skiff_tracing::scope(traced, routed);
         match timeout {
             Some(timeout) => deadline::until(began + timeout, routed).await,
             None => routed.await,

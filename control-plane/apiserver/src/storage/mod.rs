@@ -23,6 +23,7 @@ use parking_lot::RwLock;
 use skiff_store_api::pb::etcdserverpb as pb;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_store_api::{Store, StoreExt};
+use skiff_tracing::{Span, SpanKind};
 
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
@@ -81,7 +82,8 @@ impl Storage {
     /// Datastore errors.
     pub async fn get(&self, prefix: &str, key: &str, stale: bool) -> Result<Option<KeyValue>> {
         let request = pb::RangeRequest { key: full(prefix, key), serializable: stale, ..Default::default() };
-        let found = self.store.range(request).await?.kvs.pop();
+        let span = start_span("Range", &request.key);
+        let found = span.end(self.store.range(request).await)?.kvs.pop();
         self.decrypted(found).await
     }
 
@@ -91,7 +93,8 @@ impl Storage {
     /// Datastore errors.
     pub async fn revision(&self) -> Result<i64> {
         let request = pb::RangeRequest { key: ROOT.into(), count_only: true, ..Default::default() };
-        let header = self.store.range(request).await?.header;
+        let span = start_span("Range", &request.key);
+        let header = span.end(self.store.range(request).await)?.header;
         header
             .map(|header| header.revision)
             .ok_or_else(|| Error::internal("the datastore's range response has no revision"))
@@ -120,6 +123,7 @@ impl Storage {
     }
 
     async fn change(&self, key: Bytes, at: i64, request: Request) -> Result<Outcome> {
+        let span = start_span("Txn", &key);
         let compare = pb::Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
@@ -134,7 +138,7 @@ impl Storage {
             success: operation(request),
             failure: operation(look),
         });
-        let mut reply = reply.await?;
+        let mut reply = span.end(reply.await)?;
         if reply.succeeded {
             let revision = reply.header.map(|header| header.revision);
             return revision
@@ -176,4 +180,11 @@ pub(crate) fn prefix_end(key_prefix: &str) -> Bytes {
         *last += 1;
     }
     end.into()
+}
+
+/// The span of a call to the datastore, named as etcd's client names it.
+fn start_span(method: &str, key: &[u8]) -> Span {
+    let mut span = Span::child(SpanKind::Client, || format!("etcdserverpb.KV/{method}"));
+    span.set("key", key.escape_ascii());
+    span
 }

@@ -10,7 +10,7 @@ use skiff_store_api::pb::etcdserverpb as pb;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_store_api::{ApiError, StoreExt};
 
-use super::{Storage, key_prefix, prefix_end};
+use super::{Storage, key_prefix, prefix_end, start_span};
 use crate::budget::{RESPONSES, UNMETERED};
 use crate::error::{Error, Result};
 use crate::offload;
@@ -113,9 +113,10 @@ impl Storage {
             }
             error => error.into(),
         };
+        let span = start_span("Range", &request.key);
         let mut reply = match limit {
-            0 => self.store.range(request).await.map_err(failed)?,
-            _ => self.bounded_range(request, failed).await?,
+            0 => span.end(self.store.range(request).await).map_err(failed)?,
+            _ => span.end(self.bounded_range(request, failed).await)?,
         };
         for kv in &mut reply.kvs {
             self.decrypt(kv).await?;

@@ -121,12 +121,9 @@ impl WebhookClient {
         let url = format!("{url}{separator}timeout={}s", seconds.max(1));
         let with_url = |problem: String| format!("Post {url:?}: {problem}");
         let client = self.transport(caches, endpoint).await.map_err(|why| with_url(why.message))?;
-        let call = client.send(
-            Method::POST,
-            &url,
-            headers(&[("content-type", "application/json")]),
-            review.to_string().into(),
-        );
+        let mut headers = headers(&[("content-type", "application/json")]);
+        skiff_tracing::inject(&mut headers);
+        let call = client.send(Method::POST, &url, headers, review.to_string().into());
         read_response(call, timeout).await.map_err(&with_url)
     }
 

@@ -29,6 +29,7 @@ mod proxies;
 mod rules;
 mod services;
 mod streams;
+mod traces;
 mod upstream_data;
 mod watches;
 mod webhooks;

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use serde_json::{Value as Json, json};
 use skiff_cel::Budget;
 use skiff_schema::patch;
+use skiff_tracing::{Span, SpanKind};
 use tokio::sync::watch;
 
 use self::config::Webhook;
@@ -79,6 +80,17 @@ impl Webhooks {
         }
     }
 
+    fn span(&self, webhook: &Webhook, review: &Json) -> Span {
+        let phase = if self.mutates { "mutating" } else { "validating" };
+        let mut span = Span::child(SpanKind::Client, || format!("Call {phase} webhook"));
+        if span.traceparent().is_some() {
+            span.set("webhook", &webhook.name);
+            span.set("operation", object::text(review, "request.operation"));
+            span.set("UID", object::text(review, "request.uid"));
+        }
+        span
+    }
+
     /// Calls a webhook; returns its patch, if any.
     async fn call(
         &self,
@@ -96,11 +108,12 @@ impl Webhooks {
         request["oldObject"] = subject.old.as_deref().cloned().unwrap_or_default();
         let review =
             json!({ "apiVersion": webhook.review_version, "kind": "AdmissionReview", "request": request });
-        let answer =
-            self.webhook_client.post(listers.caches(), &webhook.endpoint, &review, webhook.timeout).await;
+        let span = self.span(webhook, &review);
+        let post = self.webhook_client.post(listers.caches(), &webhook.endpoint, &review, webhook.timeout);
+        let answer = skiff_tracing::scope(span.context(), post).await;
         let answer = answer.map_err(CallError::Transport);
         let (response, patch) =
-            match answer.and_then(|answer| response::verify(&review, answer, self.mutates)) {
+            match span.end(answer.and_then(|answer| response::verify(&review, answer, self.mutates))) {
                 Ok(verified) => verified,
                 Err(why) if webhook.ignores_failures => {
                     // The error may quote the response, which may quote the request.
