@@ -11,6 +11,7 @@ use skiff_kube::core::{ConfigMap, Node, ObjectReference, Secret, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::informer::Informer;
 use skiff_kube::object_cache::ObjectCache;
+use skiff_tracing::Tracer;
 use tokio::sync::{Mutex, Notify, watch};
 
 use crate::metrics::Metrics;
@@ -24,6 +25,7 @@ pub(crate) struct Context {
     pub(crate) client: Arc<dyn Client>,
     pub(crate) recorder: Recorder,
     pub(crate) metrics: Metrics,
+    pub(crate) tracer: Option<Tracer>,
 
     pub(crate) cri: Cri,
     /// The scheme of container ids, such as `containerd`.

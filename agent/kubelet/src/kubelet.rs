@@ -18,6 +18,7 @@ use skiff_kube::object_cache::ObjectCache;
 use skiff_kube::recovery::supervise;
 use skiff_kube::{Api, Client, ObjectKey, Selector};
 use skiff_kubelet_server::Host;
+use skiff_tracing::Tracer;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -113,13 +114,21 @@ impl Kubelet {
     }
 
     async fn run_loops(self: Arc<Self>) -> KubeletError {
-        let (context, _lock) = match self.set_up().await {
+        let is_traced = self.config.tracing.sampling_rate_per_million() > 0;
+        let (tracer, exporter) =
+            is_traced.then(|| Tracer::new(&self.config.tracing, "kubelet", &self.config.node_name)).unzip();
+        let (context, _lock) = match self.set_up(tracer).await {
             Ok(set_up) => set_up,
             Err(error) => return error,
         };
         *self.context.write() = Some(context.clone());
         self.recorder.normal(&context.node_reference(), "Starting", "Starting kubelet.");
         let mut tasks = JoinSet::new();
+        // The exporter would stop without the sender.
+        let (_exporting, stop) = watch::channel(false);
+        if let Some(exporter) = exporter {
+            tasks.spawn(exporter.run(stop));
+        }
         tasks.spawn(context.pods.clone().wake_after_clock_jumps());
         tasks.spawn(runtime::monitor(context.clone()));
         tasks.spawn(runtime::follow_events(context.clone()));
@@ -148,7 +157,7 @@ impl Kubelet {
         KubeletError::Task(ended.map_or_else(|| "it returned".to_owned(), |error| error.to_string()))
     }
 
-    async fn set_up(&self) -> Result<(Arc<Context>, File), KubeletError> {
+    async fn set_up(&self, tracer: Option<Tracer>) -> Result<(Arc<Context>, File), KubeletError> {
         self.config.validate()?;
         let config = self.config.clone();
         let (lock, user_namespaces) =
@@ -194,6 +203,7 @@ impl Kubelet {
             client: client.clone(),
             recorder: self.recorder.clone(),
             metrics: Metrics::new(&self.config.node_name),
+            tracer,
             cri: self.cri.clone(),
             runtime_name,
             runtime: watch::Sender::new(Arc::new(state)),

@@ -108,6 +108,8 @@ const FIELDS: &[(&str, &str, Shape)] = &[
     ("tlsMinVersion", "tls-min-version", Scalar),
     ("tlsPrivateKeyFile", "tls-private-key-file", Certificate("/agent/serving-kubelet.key")),
     ("topologyManagerPolicy", "topology-manager-policy", Scalar),
+    ("tracing.endpoint", "tracing-endpoint", Scalar),
+    ("tracing.samplingRatePerMillion", "tracing-sampling-rate-per-million", Scalar),
     ("userNamespaces.idsPerPod", "user-namespaces-ids-per-pod", Scalar),
 ];
 

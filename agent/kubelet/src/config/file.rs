@@ -242,6 +242,7 @@ mod tests {
             ],
             "singleProcessOOMKill": true,
             "systemReserved": {"cpu": "300m", "memory": "1Gi"},
+            "tracing": {"endpoint": "collector.test:4317", "samplingRatePerMillion": 100},
         });
         let (config, ignored) = load(&[("config", &file.to_string())]).unwrap();
         for (field, value) in file.as_object().unwrap() {
@@ -270,6 +271,8 @@ mod tests {
             ("evictionHard: 5%", "evictionHard must be a map"),
             ("memorySwap: LimitedSwap", "memorySwap must be a map"),
             ("memorySwap: {swapBehavior: UnlimitedSwap}", "NoSwap or LimitedSwap"),
+            ("tracing: {samplingRatePerMillion: 1000001}", "from 0 to 1000000"),
+            ("tracing: {endpoint: 'http://collector.test:4317'}", "HOST:PORT"),
             ("shutdownGracePeriod: 30", "a duration"),
             ("shutdownGracePeriodCriticalPods: 5s", "within shutdownGracePeriod"),
             ("imageMaximumGCAge: 1m", "longer than imageMinimumGCAge"),

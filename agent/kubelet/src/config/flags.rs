@@ -221,6 +221,12 @@ impl Config {
             }
             "pods-per-core" => self.pods_per_core = given.number("a number", |_| true)?,
             "fail-swap-on" => self.fail_swap_on = given.bool()?,
+            "tracing-endpoint" => given.read("HOST:PORT, dns:///HOST:PORT or unix:///PATH", |text| {
+                self.tracing.set_endpoint(text).ok()
+            })?,
+            "tracing-sampling-rate-per-million" => given.read("a number from 0 to 1000000", |text| {
+                self.tracing.set_sampling_rate_per_million(text.parse().ok()?).ok()
+            })?,
             "swap-behavior" => {
                 self.limited_swap = given.read("NoSwap or LimitedSwap", |text| match text {
                     "NoSwap" => Some(false),

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use skiff_cgroups::Driver;
 use skiff_kube::ResourceList;
 use skiff_kube::core::Taint;
+use skiff_tracing::TracingConfiguration;
 
 pub use file::{ConfigFiles, FileError, FileSetting};
 pub use flags::{ConfigError, FlagEffect};
@@ -150,6 +151,9 @@ pub struct Config {
     pub(crate) node_status_report_frequency: Duration,
     /// How many images it lists; -1 for all.
     pub(crate) node_status_max_images: i32,
+
+    /// Off at a sampling rate of 0.
+    pub(crate) tracing: TracingConfiguration,
 }
 
 impl Config {
@@ -223,6 +227,7 @@ impl Config {
             node_status_update_frequency: Duration::from_secs(10),
             node_status_report_frequency: Duration::from_secs(300),
             node_status_max_images: 50,
+            tracing: TracingConfiguration::default(),
         }
     }
 
@@ -325,6 +330,9 @@ impl Config {
             "shutdownGracePeriodByPodPriority": groups.collect::<Value>(),
         });
         file::merge(&mut fields, more);
+        if let rate @ 1.. = self.tracing.sampling_rate_per_million() {
+            fields["tracing"] = json!({"endpoint": self.tracing.endpoint(), "samplingRatePerMillion": rate});
+        }
         json!({"kubeletconfig": fields})
     }
 }

@@ -213,6 +213,7 @@ impl Pulls {
             credentials.extend(provided);
             pull(context, container, request, credentials, present, queued).await
         };
+        let work = skiff_tracing::in_current_span(work);
         self.pulls.insert(key, Pull { state: State::Pulling(Job::spawn(&self.wake, work)), backoff, tried });
         Err(Blocked::default())
     }

@@ -28,6 +28,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::meta::Time;
 use skiff_kube::pod::{is_terminal, spec};
 use skiff_kube::{Backoff, Object, jiff};
+use skiff_tracing::{Span, SpanKind};
 use skiff_volumes::PodVolumes;
 use tokio::time::{Instant, timeout_at};
 
@@ -120,11 +121,12 @@ pub(crate) async fn run(context: Arc<Context>, handle: Arc<PodHandle>) {
     loop {
         worker.timer = None;
         let timer = worker.context.metrics.pod_worker_duration.with_label_values(&["sync"]).start_timer();
+        let span = worker.span();
         // Boxed, since a pod that sleeps should not hold the memory of one that starts.
-        if Box::pin(worker.sync()).await.is_break() {
+        if skiff_tracing::scope(span.context(), Box::pin(worker.sync())).await.is_break() {
             return;
         }
-        drop(timer);
+        drop((timer, span));
         let woken = worker.handle.notify.notified();
         match worker.timer {
             Some(at) => drop(timeout_at(at, woken).await),
@@ -165,6 +167,18 @@ impl Worker {
             context,
             handle,
         }
+    }
+
+    /// Starts the span of a sync.
+    fn span(&self) -> Span {
+        let Some(tracer) = &self.context.tracer else { return Span::default() };
+        let name = if self.ending.is_some() { "syncTerminatingPod" } else { "syncPod" };
+        let mut span = tracer.start(SpanKind::Internal, None, || name.to_owned());
+        span.set("k8s.pod", &self.handle.key);
+        span.set("k8s.pod.uid", &self.handle.uid);
+        span.set("k8s.pod.name", &self.handle.key.name);
+        span.set("k8s.namespace.name", &self.handle.key.namespace);
+        span
     }
 
     fn wake_in(&mut self, delay: Duration) {

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::pod::is_terminal;
 use skiff_kube::{Object, core};
+use skiff_tracing::in_current_span;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -108,7 +109,7 @@ impl Worker {
                 vec![stopping],
                 deadline(stop.grace.unwrap_or_else(|| grace_period(pod))),
             );
-            self.stops.insert(run.id().to_owned(), Job::spawn(&self.handle.notify, work));
+            self.stops.insert(run.id().to_owned(), Job::spawn(&self.handle.notify, in_current_span(work)));
         }
     }
 
@@ -179,8 +180,10 @@ impl Worker {
                 .into_iter()
                 .map(|run| self.stopping(&state.pod, members, run, message(run)))
                 .collect();
-            ending.job =
-                Some(Job::spawn(&self.handle.notify, stop_all(self.context.clone(), all, ending.deadline)));
+            ending.job = Some(Job::spawn(
+                &self.handle.notify,
+                in_current_span(stop_all(self.context.clone(), all, ending.deadline)),
+            ));
             ending.hooked = true;
         }
         self.ending = Some(ending);
