@@ -31,6 +31,7 @@ mod shutdown;
 mod static_pods;
 mod streams;
 mod termination;
+mod traces;
 mod volumes;
 mod workloads;
 

@@ -66,8 +66,9 @@ impl Cri {
         let mut client = Grpc::new(self.runtime.clone());
         client.ready().await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
         let path = PathAndQuery::from_static("/runtime.v1.RuntimeService/CreateContainer");
+        let span = crate::traces::start("CreateContainer", &mut request);
         let began = std::time::Instant::now();
         let created = Box::pin(client.unary(request, path, ProstCodec::<Request, pb::Id>::default())).await;
-        Ok(crate::metrics::record("create_container", began, created)?.into_inner().id)
+        Ok(crate::metrics::record("create_container", began, span.end(created))?.into_inner().id)
     }
 }

@@ -11,6 +11,7 @@ pub mod labels;
 mod metrics;
 mod reply;
 mod sandbox_info;
+mod traces;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -95,10 +96,11 @@ macro_rules! call {
     ($client:expr, $method:ident, $message:expr, $timeout:expr) => {{
         let mut request = tonic::Request::new($message);
         request.set_timeout($timeout.min(MAX_TIMEOUT));
+        let span = traces::start(stringify!($method), &mut request);
         let began = Instant::now();
         // Boxed, so that the futures of callers stay small.
         let result = Box::pin($client.$method(request)).await.map(tonic::Response::into_inner);
-        metrics::record(stringify!($method), began, result)
+        metrics::record(stringify!($method), began, span.end(result))
     }};
 }
 

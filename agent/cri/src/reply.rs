@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::{MAX_LIST_BYTES, MAX_MESSAGE, MAX_TIMEOUT, TIMEOUT};
+use crate::{MAX_LIST_BYTES, MAX_MESSAGE, MAX_TIMEOUT, TIMEOUT, traces};
 
 type Result<T> = std::result::Result<T, Status>;
 
@@ -55,6 +55,7 @@ pub(crate) async fn call(
     let mut metadata = tonic::Request::new(());
     let timeout = timeout.min(MAX_TIMEOUT);
     metadata.set_timeout(timeout);
+    let span = traces::start(method, &mut metadata);
     let mut request = Request::post(format!("/runtime.v1.RuntimeService/{method}"))
         .version(Version::HTTP_2)
         .header("content-type", "application/grpc")
@@ -69,7 +70,7 @@ pub(crate) async fn call(
         Reader { body: response.into_body(), chunk: Bytes::new(), left: 0 }.message(keep, visit).await
     };
     let answer = tokio::time::timeout(timeout, Box::pin(exchange)).await;
-    answer.map_err(|_| Status::unavailable("Timeout expired"))?
+    span.end(answer.unwrap_or_else(|_| Err(Status::unavailable("Timeout expired"))))
 }
 
 fn check(headers: &HeaderMap) -> Result<()> {
