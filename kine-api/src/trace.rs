@@ -153,7 +153,7 @@ mod tests {
         half.begin(&headers("01")).unwrap().end("s", "m", Code::NotFound, None);
         let span = kept.0.lock().pop().unwrap();
         assert_eq!((span.service, span.method, span.code), ("s", "m", Code::NotFound));
-        assert_eq!(span.parent_id, hex(PARENT));
+        assert_eq!(span.parent_id, Some(u64::from_str_radix(PARENT, 16).unwrap().to_be_bytes()));
         assert_ne!(span.span_id, span.parent_id.unwrap());
         assert!(span.end >= span.start);
     }
