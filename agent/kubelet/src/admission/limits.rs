@@ -20,6 +20,8 @@ const MAX_CONTAINERS: usize = 256;
 const MAX_MOUNTS: usize = 4096;
 /// Each takes firewall rules.
 const MAX_HOST_PORTS: usize = 2048;
+/// containerd searches the list for each. Linux has about 40.
+const MAX_CAPABILITIES: usize = 256;
 const MAX_RESOURCE_NAMES: usize = 64;
 /// Each reads its file.
 const MAX_FILE_VARIABLES: usize = 256;
@@ -60,6 +62,9 @@ pub(crate) fn check(pod: &Pod) -> Result<(), Exceeded> {
     )?;
     if !is_host_network(pod) {
         at_most(MAX_HOST_PORTS, "host ports", host_ports(pod).count())?;
+    }
+    for list in all().filter_map(|container| container.security_context.as_ref()?.capabilities.as_ref()) {
+        at_most(MAX_CAPABILITIES, "capabilities of a container", len(&list.add) + len(&list.drop))?;
     }
     let resources = all().flat_map(|container| &container.resources).chain(&spec.resources);
     let lists = resources.flat_map(|resources| resources.requests.iter().chain(&resources.limits));
@@ -131,6 +136,10 @@ mod tests {
         limited(256, "containers", &|n| json!({"ephemeralContainers": vec![json!({"name": "e"}); n]}));
         limited(4096, "volume mounts and devices", &|n| with("volumeMounts", json!({}), n));
         limited(2048, "host ports", &|n| with("ports", json!({"hostPort": 1}), n));
+        limited(256, "capabilities of a container", &|n| {
+            let capabilities = json!({"add": vec!["KILL"; n - 1], "drop": ["ALL"]});
+            json!({"containers": [{"name": "c", "securityContext": {"capabilities": capabilities}}]})
+        });
         limited(
             64,
             "resource names",
