@@ -78,13 +78,14 @@ impl<'a> Parts<'a> {
             && scale >= -9
             && scale % 3 == 0
             && first.is_some()
-            && !format!("{}{}", self.whole, self.fraction).ends_with("000")
+            && !self.whole.bytes().chain(self.fraction.bytes()).rev().take(3).eq(*b"000")
     }
 
     fn nanos(&self) -> Option<i128> {
         let fraction = self.fraction.trim_end_matches('0');
-        let digits = format!("0{}{fraction}", self.whole);
-        let number: i128 = digits.parse().ok()?;
+        let number = self.whole.bytes().chain(fraction.bytes()).try_fold(0_i128, |number, digit| {
+            number.checked_mul(10)?.checked_add(i128::from(digit - b'0'))
+        })?;
         let scale = if self.notation == Notation::Binary { 0 } else { self.exponent };
         let number = match self.notation {
             Notation::Binary => number.checked_mul(1 << self.exponent)?,
@@ -205,6 +206,7 @@ mod tests {
             ("-0.5", "-500m"),
             ("16Ei", "9223372036854775807"),
             ("2.5", "2500m"),
+            ("1.000", "1"),
         ] {
             assert_eq!(Quantity::canonical(text).as_deref(), Ok(expected), "{text}");
         }
@@ -216,6 +218,7 @@ mod tests {
         assert_eq!(Quantity::canonical("one"), Err(QuantityError::Format));
         assert_eq!(Quantity::canonical("5 Gi"), Err(QuantityError::Format));
         assert_eq!(Quantity::canonical("5Gib"), Err(QuantityError::Format));
+        assert_eq!(Quantity::canonical(&"9".repeat(40)), Err(QuantityError::Number));
         assert_eq!(Quantity::canonical("5iG"), Err(QuantityError::Suffix));
         assert_eq!(Quantity::canonical("5ee3"), Err(QuantityError::Suffix));
     }

@@ -1,7 +1,10 @@
-//! Lookups and comparisons of JSON values that avoid hashing keys, which is most of what `serde_json`'s own cost.
+//! Parsing, lookups and comparisons of JSON values with less hashing and allocation than `serde_json`'s own.
 //!
 //! Upstream has no counterpart.
 
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 /// Up to this many keys, comparing each is cheaper than hashing one.
@@ -47,6 +50,78 @@ pub fn identical(one: &Value, other: &Value) -> bool {
     }
 }
 
+/// As `serde_json::from_slice`, but it checks UTF-8 once and allocates each object once, at its size. Input from
+/// outside needs the limits of [`json::parse`](crate::json::parse).
+pub fn from_slice(text: &[u8]) -> Result<Value, serde_json::Error> {
+    let Ok(text) = std::str::from_utf8(text) else { return serde_json::from_slice(text) };
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let value = ValueSeed { pending: &mut Vec::with_capacity(64) }.deserialize(&mut deserializer)?;
+    deserializer.end()?;
+    Ok(value)
+}
+
+struct ValueSeed<'a> {
+    /// The fields of the objects that are not closed yet, outermost first.
+    pending: &'a mut Vec<(String, Value)>,
+}
+
+impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for ValueSeed<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any JSON value")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E: Error>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E: Error>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
+        let mut list = Vec::new();
+        while let Some(item) = items.next_element_seed(ValueSeed { pending: &mut *self.pending })? {
+            list.push(item);
+        }
+        Ok(Value::Array(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
+        let start = self.pending.len();
+        while let Some(key) = fields.next_key::<String>()? {
+            let value = fields.next_value_seed(ValueSeed { pending: &mut *self.pending })?;
+            self.pending.push((key, value));
+        }
+        Ok(Value::Object(self.pending.drain(start..).collect()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -75,6 +150,20 @@ mod tests {
             for name in (0..=size).map(|at| at.to_string()) {
                 assert_eq!(get(&fields, &name), fields.get(&name));
             }
+        }
+    }
+
+    #[test]
+    fn parsing_gives_the_values_and_errors_of_serde_json() {
+        let nested =
+            r#"{"z": {"b": [{}, {"c": null}, []], "ä\n": true}, "a": 1, "n": [-1, 0.5, 1e300], "a": "\""}"#;
+        let deep = "[".repeat(1000);
+        let texts: [&[u8]; 6] = [nested.as_bytes(), deep.as_bytes(), b"", b"{} 1", b"{\"a\":", b"\"\xff\""];
+        for text in texts {
+            let [found, expected] = [from_slice(text), serde_json::from_slice(text)]
+                .map(|parsed| parsed.map(|value| value.to_string()).map_err(|error| error.to_string()));
+            assert_eq!(found.is_ok(), text == nested.as_bytes());
+            assert_eq!(found, expected);
         }
     }
 }
