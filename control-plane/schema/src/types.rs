@@ -21,6 +21,28 @@ pub enum Type {
     Any,
 }
 
+/// Structs are inline to fewer levels than this, unless a type contains itself.
+const MAX_INLINE_DEPTH: usize = 8;
+
+impl Type {
+    /// How many fields, set or not, a struct of this type holds inline. A list or a map counts as one.
+    pub fn inline_fields(&self) -> usize {
+        match self {
+            Type::Object(object) => *object.inline_fields.get_or_init(|| self.count_inline_fields(0)),
+            _ => 1,
+        }
+    }
+
+    fn count_inline_fields(&self, depth: usize) -> usize {
+        match self {
+            Type::Object(object) if depth < MAX_INLINE_DEPTH => {
+                object.fields.iter().map(|field| field.ty.count_inline_fields(depth + 1)).sum()
+            }
+            _ => 1,
+        }
+    }
+}
+
 /// A value that is not made of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scalar {
@@ -97,8 +119,12 @@ pub struct Object {
     /// Whether values are held to their types while decoding, as upstream's built-in kinds are.
     /// Custom resources are validated later, with other words.
     pub typed: bool,
-    /// Positions in `fields`, by name.
-    pub(crate) by_name: Vec<u32>,
+    /// The [`fingerprint`] and the position of each field, sorted by fingerprint and then by name.
+    pub(crate) by_name: Vec<(u32, u32)>,
+    /// Positions in `fields` of those that are written even if unset.
+    pub(crate) always_written: Vec<usize>,
+    /// The result of [`Type::inline_fields`].
+    pub(crate) inline_fields: OnceLock<usize>,
     /// Positions in `fields` of those with a default.
     pub(crate) defaulted: Vec<usize>,
     /// What it is in protobuf, by number.
@@ -131,16 +157,20 @@ impl Object {
             open: false,
             typed: false,
             by_name: Vec::new(),
+            always_written: Vec::new(),
+            inline_fields: OnceLock::new(),
             defaulted: Vec::new(),
             message: Vec::new(),
         }
     }
 
     pub(crate) fn new(name: String, fields: Vec<Field>, message: Vec<Part>) -> Self {
-        let mut by_name: Vec<u32> = (0..fields.len() as u32).collect();
-        by_name.sort_by(|a, b| fields[*a as usize].name.cmp(&fields[*b as usize].name));
+        let mut by_name: Vec<(u32, u32)> =
+            fields.iter().map(|field| fingerprint(&field.name)).zip(0..).collect();
+        by_name.sort_by_key(|&(fingerprint, at)| (fingerprint, fields[at as usize].name.as_str()));
+        let always_written = (0..fields.len()).filter(|at| fields[*at].is_always_written()).collect();
         let defaulted = (0..fields.len()).filter(|at| fields[*at].default.is_some()).collect();
-        Self { name, fields, by_name, defaulted, message, ..Self::unknown() }
+        Self { name, fields, by_name, always_written, defaulted, message, ..Self::unknown() }
     }
 
     /// The field of a name.
@@ -149,19 +179,30 @@ impl Object {
     }
 
     pub(crate) fn position(&self, name: &str) -> Option<usize> {
-        let found = self.by_name.binary_search_by(|at| self.fields[*at as usize].name.as_str().cmp(name));
-        found.ok().map(|at| self.by_name[at] as usize)
-    }
-
-    /// The same for a field that is likely at `start` or soon after it, as in an object that was decoded before.
-    pub(crate) fn position_from(&self, start: usize, name: &str) -> Option<usize> {
-        let ahead = self.fields[start..].iter().position(|field| field.name == name);
-        ahead.map(|ahead| start + ahead).or_else(|| self.position(name))
+        let wanted = fingerprint(name);
+        let candidates = &self.by_name[self.by_name.partition_point(|entry| entry.0 < wanted)..];
+        let order = |&(fingerprint, at): &(u32, u32)| {
+            fingerprint.cmp(&wanted).then_with(|| self.fields[at as usize].name.as_str().cmp(name))
+        };
+        // Mostly no other field has this fingerprint.
+        let found =
+            if order(candidates.first()?).is_eq() { 0 } else { candidates.binary_search_by(order).ok()? };
+        Some(candidates[found].1 as usize)
     }
 
     /// The name in errors: `v1.Pod`.
     pub(crate) fn go_name(&self) -> &str {
         self.name.rmatch_indices('.').nth(1).map_or(&self.name, |(at, _)| &self.name[at + 1..])
+    }
+}
+
+/// Distinguishes most names of one object, so that a lookup compares numbers and then one string.
+fn fingerprint(name: &str) -> u32 {
+    match name.as_bytes() {
+        bytes @ [first, .., last] => {
+            u32::from_be_bytes([bytes.len() as u8, *first, bytes[bytes.len() / 2], *last])
+        }
+        _ => 0,
     }
 }
 
@@ -189,6 +230,12 @@ pub struct Field {
     pub(crate) alias: Option<String>,
     /// The named type of the whole field in errors: `v1.ResourceList`.
     pub(crate) named: Option<String>,
+}
+
+impl Field {
+    pub(crate) fn is_always_written(&self) -> bool {
+        matches!(self.presence, Presence::Nullable | Presence::Always)
+    }
 }
 
 /// When a field is written to JSON.
@@ -255,4 +302,20 @@ pub struct Either {
     pub other: Type,
     /// Their numbers in protobuf.
     pub(crate) tags: (u32, u32),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_found_among_others_with_the_same_fingerprint() {
+        let names = ["a3m0z", "b", "a1m0z", "", "spec", "a5m0z", "a", "ä"];
+        assert_eq!(fingerprint(names[0]), fingerprint(names[2]));
+        let fields = names.map(|name| crate::custom::field(name, Type::Any, false));
+        let object = Object::new(String::new(), fields.into(), Vec::new());
+        for name in names.into_iter().chain(["a0m0z", "a2m0z", "a9m0z", "c", "longer than all"]) {
+            assert_eq!(object.position(name), names.iter().position(|known| *known == name), "{name}");
+        }
+    }
 }

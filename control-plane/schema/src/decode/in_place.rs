@@ -9,9 +9,10 @@ use serde_json::{Map, Value};
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::limits::Meter;
 
-use super::typed::{Decoder, FieldProblem, Step, is_always_written, is_written_as_is};
+use super::typed::{Decoder, FieldProblem, Step, is_written_as_is, member_buffer};
 use super::{DecodeError, Document, FieldValidation, outcome};
 use crate::Schema;
+use crate::scalar::Precision;
 use crate::types::{Object, Scalar, Type};
 
 /// The outcome of [`normalize`].
@@ -43,14 +44,20 @@ pub fn normalize(
     Ok(Normalized { warnings: outcome(decoder, None, schema, mode)?, has_changed })
 }
 
-/// Whether a value decodes to itself, whatever its content.
+/// Whether a value is known to decode to itself.
 fn is_verbatim(value: &Value, ty: &Type) -> bool {
-    matches!(
-        (ty, value),
+    match (ty, value) {
         (Type::Any, _)
-            | (Type::Scalar(Scalar::String | Scalar::IntOrString), Value::String(_))
-            | (Type::Scalar(Scalar::Bool), Value::Bool(_))
-    )
+        | (Type::Scalar(Scalar::String | Scalar::IntOrString), Value::String(_))
+        | (Type::Scalar(Scalar::Bool), Value::Bool(_)) => true,
+        (Type::Scalar(Scalar::Int32 | Scalar::Int64 | Scalar::IntOrString), Value::Number(number)) => {
+            number.as_i64().is_some_and(|number| i32::try_from(number).is_ok())
+        }
+        (Type::Scalar(Scalar::Time), Value::String(text)) => {
+            Precision::Seconds.parse_canonical(text).is_some()
+        }
+        _ => false,
+    }
 }
 
 impl<'s> Decoder<'s> {
@@ -97,30 +104,29 @@ impl<'s> Decoder<'s> {
         if !object.typed {
             return self.normalize_untyped(fields, object);
         }
-        let (mut next, mut is_normal) = (0, true);
+        let (mut next, mut always_written, mut is_normal) = (0, 0, true);
         for (name, value) in fields.iter_mut() {
-            let Some(at) = object.position_from(next, name) else {
+            let Some(at) = object.position(name) else {
                 self.drop_unknown(name);
                 is_normal = false;
                 continue;
             };
             let field = &object.fields[at];
-            if !value.is_null() {
+            if !value.is_null() && !is_verbatim(value, &field.ty) {
                 self.at(Step::Field(object, field), |at| at.normalize(value, &field.ty));
             }
-            is_normal &= at >= next
-                && !object.fields[next..at].iter().any(is_always_written)
-                && is_written_as_is(field, value);
+            is_normal &= at >= next && is_written_as_is(field, value);
+            always_written += usize::from(field.is_always_written());
             next = at + 1;
         }
-        if is_normal && !object.fields[next..].iter().any(is_always_written) {
+        if is_normal && always_written == object.always_written.len() {
             // `assemble` counts these as filled in.
             for _ in fields.values().filter(|value| value.is_null()) {
                 self.filled(Value::Null);
             }
             return;
         }
-        let mut members = Vec::with_capacity(fields.len().min(object.fields.len()));
+        let mut members = member_buffer(fields.len(), object);
         for (name, value) in mem::take(fields) {
             if let Some(at) = object.position(&name) {
                 members.push((at, name, value));

@@ -67,7 +67,7 @@ impl Document {
     /// Parses a body, within the [`limits`].
     pub fn parse(body: &[u8], syntax: Syntax) -> Result<Self, DecodeError> {
         match syntax {
-            Syntax::Json => match serde_json::from_slice(body) {
+            Syntax::Json => match parse_json(body) {
                 Ok(root) => Ok(Self { root, duplicates: None }),
                 Err(error) => {
                     Err(DecodeError::Syntax(format!("couldn't get version/kind; json parse error: {error}")))
@@ -125,6 +125,14 @@ impl Document {
     /// A document of a value that is parsed already. To decode such a value, [`normalize`] is cheaper.
     pub fn of(value: Value) -> Self {
         Self { root: value.into(), duplicates: None }
+    }
+}
+
+/// Checking a whole text for UTF-8 is cheaper than checking each of its strings.
+fn parse_json(body: &[u8]) -> serde_json::Result<Node> {
+    match std::str::from_utf8(body) {
+        Ok(text) => serde_json::from_str(text),
+        Err(_) => serde_json::from_slice(body),
     }
 }
 

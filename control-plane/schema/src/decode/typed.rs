@@ -16,6 +16,11 @@ const SPARE_VALUES: usize = 100;
 /// A decoded field of an object: its position in the schema, its name and its value.
 pub(super) type Member = (usize, String, Value);
 
+/// Has room for the fields that were sent, and for those that [`Decoder::assemble`] adds.
+pub(super) fn member_buffer(sent: usize, object: &Object) -> Vec<Member> {
+    Vec::with_capacity((sent + object.always_written.len()).min(object.fields.len()))
+}
+
 /// A step on the way to a value.
 pub(super) enum Step<'s> {
     /// A field, and the object it belongs to.
@@ -149,7 +154,7 @@ impl<'s> Decoder<'s> {
         if !object.typed {
             return self.untyped(fields, object);
         }
-        let mut members: Vec<Member> = Vec::with_capacity(fields.len().min(object.fields.len()));
+        let mut members = member_buffer(fields.len(), object);
         for (name, node) in fields {
             let Some(at) = object.position(&name) else {
                 self.problem(FieldProblem::Unknown, &name);
@@ -171,18 +176,17 @@ impl<'s> Decoder<'s> {
 
     /// What Go writes of a struct in which these fields were set.
     pub(super) fn assemble(&mut self, mut members: Vec<Member>, object: &Object) -> Map<String, Value> {
+        for &at in &object.always_written {
+            if members.iter().all(|member| member.0 != at) {
+                members.push((at, object.fields[at].name.clone(), Value::Null));
+                self.has_changed = true;
+            }
+        }
         members.sort_unstable_by_key(|member| member.0);
-        let always = object.fields.iter().filter(|field| is_always_written(field)).count();
-        let others = members.iter().filter(|member| !is_always_written(&object.fields[member.0])).count();
-        let mut map = Map::with_capacity(always + others);
-        let mut members = members.into_iter().peekable();
-        for (at, field) in object.fields.iter().enumerate() {
-            let (is_unchanged, name, value) = match members.next_if(|member| member.0 == at) {
-                Some((_, name, value)) => (is_written_as_is(field, &value), name, value),
-                None if is_always_written(field) => (false, field.name.clone(), Value::Null),
-                None => continue,
-            };
-            self.has_changed |= !is_unchanged;
+        let mut map = Map::with_capacity(members.len());
+        for (at, name, value) in members {
+            let field = &object.fields[at];
+            self.has_changed = self.has_changed || !is_written_as_is(field, &value);
             let is_unset = value.is_null();
             if let Some(value) = present(field, Some(value)) {
                 map.insert(name, if is_unset { self.filled(value) } else { value });
@@ -330,10 +334,6 @@ pub(crate) fn present(field: &Field, value: Option<Value>) -> Option<Value> {
     }
 }
 
-pub(crate) fn is_always_written(field: &Field) -> bool {
-    matches!(field.presence, Presence::Nullable | Presence::Always)
-}
-
 /// Whether [`present`] returns this very value.
 pub(crate) fn is_written_as_is(field: &Field, value: &Value) -> bool {
     match field.presence {
@@ -368,6 +368,6 @@ pub(crate) fn zero(ty: &Type) -> Value {
 }
 
 fn zero_object(object: &Object) -> Value {
-    let fields = object.fields.iter();
+    let fields = object.always_written.iter().map(|at| &object.fields[*at]);
     Value::Object(fields.filter_map(|field| Some((field.name.clone(), present(field, None)?))).collect())
 }

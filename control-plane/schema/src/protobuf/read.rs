@@ -4,7 +4,7 @@
 use super::ProtobufError;
 use super::wire::{Reader, Wire, malformed};
 use crate::Schemas;
-use crate::decode::typed::{is_always_written, is_written_as_is, present, zero};
+use crate::decode::typed::{is_written_as_is, present, zero};
 use crate::scalar::{Precision, Quantity};
 use crate::types::{Either, List, Object, Part, Scalar, Type};
 use base64::Engine;
@@ -37,7 +37,7 @@ impl Messages<'_> {
         let mut slots: Vec<Slot> = vec![None; object.fields.len()];
         self.deeper()?.parts(bytes, object, &object.message, &mut slots)?;
         let written = object.fields.iter().zip(&slots).filter(|(field, slot)| {
-            is_always_written(field) || slot.as_ref().is_some_and(|value| is_written_as_is(field, value))
+            field.is_always_written() || slot.as_ref().is_some_and(|value| is_written_as_is(field, value))
         });
         let mut fields = Map::with_capacity(written.count());
         for (field, slot) in object.fields.iter().zip(slots) {

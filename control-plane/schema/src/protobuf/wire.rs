@@ -128,12 +128,38 @@ impl Writer {
     ) -> Result<(), E> {
         self.raw(u64::from(tag) << 3 | 2);
         let start = self.0.len();
+        // Most lengths take one byte.
+        self.0.push(0);
         write(self)?;
-        // The length is known only now: it is appended, and then moved before the content.
         let end = self.0.len();
-        self.raw((end - start) as u64);
-        let length_bytes = self.0.len() - end;
-        self.0[start..].rotate_right(length_bytes);
+        let length = end - start - 1;
+        self.0[start] = length as u8;
+        if length >= 0x80 {
+            // The other bytes are appended, and then moved before the content.
+            self.0[start] |= 0x80;
+            self.raw((length >> 7) as u64);
+            let appended = self.0.len() - end;
+            self.0[start + 1..].rotate_right(appended);
+        }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_framed_as_bytes_are() {
+        for length in [0, 1, 127, 128, 256, 16_383, 16_384] {
+            let content: Vec<u8> = (1..=255).cycle().take(length).collect();
+            let (mut found, mut expected) = (Writer::default(), Writer::default());
+            expected.bytes(20, &content);
+            let written = found.message(20, |out| {
+                out.0.extend_from_slice(&content);
+                Ok::<_, ProtobufError>(())
+            });
+            assert_eq!((written, found.0), (Ok(()), expected.0), "{length}");
+        }
     }
 }

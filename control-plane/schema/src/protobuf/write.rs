@@ -26,13 +26,17 @@ fn parts(
     object: &Object,
     parts: &[Part],
 ) -> Result<(), Unfit> {
+    // Most fields of a struct are unset, and most of those have a name whose length no key has.
+    let length_bit = |name: &str| 1_u64 << (name.len() % 64);
+    let lengths = fields.keys().fold(0_u64, |lengths, name| lengths | length_bit(name));
     for part in parts {
         match part {
             Part::Embedded(tag, parts) => out.message(*tag, |out| self::parts(out, fields, object, parts))?,
             Part::Field(tag, at) => {
                 let field = &object.fields[*at];
-                self::field(out, *tag, field, get(fields, &field.name))
-                    .map_err(|unfit| below(&field.name, unfit))?;
+                let value =
+                    if lengths & length_bit(&field.name) == 0 { None } else { get(fields, &field.name) };
+                self::field(out, *tag, field, value).map_err(|unfit| below(&field.name, unfit))?;
             }
         }
     }
@@ -73,7 +77,8 @@ fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unf
 /// JSON as Go writes it, with HTML's special characters escaped. Upstream's controllers compare the data of
 /// ControllerRevisions with their own encoding byte by byte.
 fn raw_json(value: &Value) -> String {
-    let text = value.to_string();
+    // `Display` gives the same more slowly, and a `Value` always serializes.
+    let text = serde_json::to_string(value).unwrap_or_default();
     if text.bytes().all(|byte| byte.is_ascii() && !matches!(byte, b'<' | b'>' | b'&')) {
         return text;
     }

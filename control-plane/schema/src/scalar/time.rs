@@ -16,6 +16,9 @@ impl Precision {
     /// Reads a time: seconds since 1970 and nanoseconds; `None` is the zero time. The error is
     /// Go's, for clients show it.
     pub(crate) fn parse(self, text: &str) -> Result<Option<(i64, u32)>, String> {
+        if let Some(time) = self.parse_canonical(text) {
+            return Ok(Some(time));
+        }
         let problem = self.problem(text);
         let time = match (DateTime::parse_from_rfc3339(text), problem) {
             (Ok(time), None) => time.to_utc(),
@@ -28,6 +31,21 @@ impl Precision {
             Precision::Micros => time.timestamp_subsec_micros() * 1000,
         };
         Ok((time.timestamp() != ZERO || nanos != 0).then_some((time.timestamp(), nanos)))
+    }
+
+    /// Reads a time only if [`Precision::write`] would give the same text.
+    pub(crate) fn parse_canonical(self, text: &str) -> Option<(i64, u32)> {
+        let layout = match self {
+            Precision::Seconds => "2006-01-02T15:04:05Z",
+            Precision::Micros => "2006-01-02T15:04:05.000000Z",
+        };
+        if text.len() != layout.len() || !fits(text, layout) {
+            return None;
+        }
+        let time = DateTime::parse_from_rfc3339(text).ok()?;
+        let (seconds, nanos) = (time.timestamp(), time.timestamp_subsec_nanos());
+        let is_leap_second = nanos >= 1_000_000_000;
+        (seconds > ZERO && !is_leap_second).then_some((seconds, nanos))
     }
 
     /// Writes a time; `None` where it lies beyond the year 9999 or before the year 1.
@@ -116,5 +134,20 @@ mod tests {
             r#"parsing time "2024-02-03T04:05:06Z" as "2006-01-02T15:04:05.000000Z07:00": cannot parse "Z" as ".000000""#
         );
         assert!(error(Precision::Seconds, "2024-02-30T04:05:06Z").contains("out of range"));
+    }
+
+    #[test]
+    fn a_time_that_is_rewritten_or_refused_is_not_canonical() {
+        assert_eq!(Precision::Seconds.parse_canonical("1970-01-01T00:01:01Z"), Some((61, 0)));
+        for text in [
+            "0000-01-01T00:00:00Z",
+            "0001-01-01T00:00:00Z",
+            "2016-12-31T23:59:60Z",
+            "2024-02-30T04:05:06Z",
+            "2024-02-03t04:05:06z",
+            "2024-02-03T04:05:06.1Z",
+        ] {
+            assert_eq!(Precision::Seconds.parse_canonical(text), None, "{text}");
+        }
     }
 }
