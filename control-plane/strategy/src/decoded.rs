@@ -4,10 +4,10 @@
 
 use std::any::Any;
 
-use serde::Deserialize;
-use serde::de::Error as _;
 use serde::de::value::MapDeserializer;
+use serde::de::{DeserializeOwned, Error as _};
 use serde_json::{Map, Value};
+use skiff_apimachinery::value::{equal, get};
 use skiff_kube::meta::ObjectMeta;
 
 use crate::overlay::overlay;
@@ -21,18 +21,37 @@ type Slot = Option<Box<dyn Any + Send>>;
 pub struct Decoded {
     pub(crate) new: Slot,
     pub(crate) old: Slot,
+    /// Whether both are set, and fit only for [`Strategy::VALIDATE_METADATA_UPDATE`].
+    pub(crate) is_metadata_update: bool,
 }
 
 impl Decoded {
     pub(crate) fn of<T: Strategy>(new: Option<T>, old: Option<T>) -> Decoded {
         let boxed = |object: T| -> Box<dyn Any + Send> { Box::new(object) };
-        Decoded { new: new.map(boxed), old: old.map(boxed) }
+        Decoded { new: new.map(boxed), old: old.map(boxed), is_metadata_update: false }
+    }
+
+    /// The structs for [`Strategy::VALIDATE_METADATA_UPDATE`], if it applies.
+    pub(crate) fn of_metadata_update<T: Strategy>(new: &Value, old: &Value) -> Option<Decoded> {
+        let applies = T::VALIDATE_METADATA_UPDATE.is_some()
+            && new["metadata"]["name"] == old["metadata"]["name"]
+            && equal(&new["status"], &old["status"])
+            && equal(&new["spec"], &old["spec"]);
+        if !applies {
+            return None;
+        }
+        let new = decode::<T>(new, Some(Subresource::Status)).ok()?;
+        let old = decode::<T>(old, Some(Subresource::Status)).ok()?;
+        Some(Decoded { is_metadata_update: true, ..Decoded::of(Some(new), Some(old)) })
     }
 
     /// Drops the struct of the new object. Whatever changes that object before it is validated must call this,
     /// unless it only reorders fields.
     pub fn invalidate(&mut self) {
         self.new = None;
+        if std::mem::take(&mut self.is_metadata_update) {
+            self.old = None;
+        }
     }
 }
 
@@ -56,25 +75,37 @@ pub(crate) fn decode<T: Strategy>(object: &Value, subresource: Option<Subresourc
 /// managedFields are most of an object, and no strategy reads them.
 fn decode_unmanaged<T: Strategy>(object: &Value, subresource: Option<Subresource>) -> serde_json::Result<T> {
     let fields = object.as_object().ok_or_else(|| serde_json::Error::custom("expected an object"))?;
-    let metadata = object["metadata"].as_object().map(decode_metadata).transpose()?;
+    let section = |name: &str| get(fields, name).and_then(Value::as_object);
+    let metadata = section("metadata").map(decode_metadata).transpose()?;
     let spec =
-        fields.get("spec").filter(|_| subresource == Some(Subresource::Status)).and_then(T::spec_for_status);
+        T::DECODE_SPEC_FOR_STATUS.filter(|_| subresource == Some(Subresource::Status)).zip(section("spec"));
     let empty = Value::Object(Map::new());
-    let fields = fields.iter().map(|(name, value)| match name.as_str() {
-        "metadata" if value.is_object() => ("metadata", &empty),
-        "spec" => ("spec", spec.as_ref().unwrap_or(value)),
-        name => (name, value),
+    let fields = fields.iter().filter_map(|(name, value)| match name.as_str() {
+        "metadata" if value.is_object() => Some(("metadata", &empty)),
+        "spec" if spec.is_some() => None,
+        name => Some((name, value)),
     });
     let mut decoded = T::deserialize(MapDeserializer::<_, serde_json::Error>::new(fields))?;
     if let Some(metadata) = metadata {
         *decoded.metadata_mut() = metadata;
     }
+    if let Some((decode_spec, spec)) = spec {
+        decode_spec(spec, &mut decoded)?;
+    }
     Ok(decoded)
 }
 
 fn decode_metadata(fields: &Map<String, Value>) -> serde_json::Result<ObjectMeta> {
+    decode_without(fields, |name| name == "managedFields")
+}
+
+/// Decodes a struct as if some fields were absent.
+pub(crate) fn decode_without<T: DeserializeOwned>(
+    fields: &Map<String, Value>,
+    is_skipped: fn(&str) -> bool,
+) -> serde_json::Result<T> {
     let fields = fields.iter().map(|(name, value)| (name.as_str(), value));
-    ObjectMeta::deserialize(MapDeserializer::new(fields.filter(|(name, _)| *name != "managedFields")))
+    T::deserialize(MapDeserializer::<_, serde_json::Error>::new(fields.filter(|(name, _)| !is_skipped(name))))
 }
 
 fn decode_repaired<T: Strategy>(object: &Value, subresource: Option<Subresource>) -> serde_json::Result<T> {

@@ -8,7 +8,7 @@ use skiff_apimachinery::field::{Error, ErrorList, ErrorType};
 
 use crate::decoded::{Decoded, decode, edit, take_or_decode};
 use crate::meta;
-use crate::strategy::{Strategy, Subresource};
+use crate::strategy::{Strategy, Subresource, UpdateValidator};
 
 /// The outcome of validation.
 #[derive(Debug, Default)]
@@ -142,6 +142,11 @@ impl<T: Strategy> Kind for Typed<T> {
         subresource: Option<Subresource>,
         warn: &dyn Fn(String),
     ) -> (bool, Decoded) {
+        if let (Some(old), None) = (old, subresource)
+            && let Some(decoded) = Decoded::of_metadata_update::<T>(object, old)
+        {
+            return (false, decoded);
+        }
         let Ok(old) = old.map(|old| decode::<T>(old, subresource)).transpose() else {
             return (false, Decoded::default());
         };
@@ -172,11 +177,15 @@ impl<T: Strategy> Kind for Typed<T> {
         subresource: Option<Subresource>,
         decoded: Decoded,
     ) -> Validated {
+        let rules: UpdateValidator<T> = match T::VALIDATE_METADATA_UPDATE {
+            Some(rules) if decoded.is_metadata_update => rules,
+            _ => T::validate_update,
+        };
         let new = take_or_decode::<T>(decoded.new, object, subresource);
         let old = old.map(|old| take_or_decode::<T>(decoded.old, old, subresource));
         match (&new, &old) {
             (Ok(new), None) => validate_create(new),
-            (Ok(new), Some(Ok(old))) => validate_update(new, old, subresource),
+            (Ok(new), Some(Ok(old))) => validate_update(new, old, subresource, rules),
             (Err(error), _) | (_, Some(Err(error))) => undecodable(error),
         }
     }
@@ -191,11 +200,17 @@ fn validate_create<T: Strategy>(new: &T) -> Validated {
     Validated { errors, warnings }
 }
 
-fn validate_update<T: Strategy>(new: &T, old: &T, subresource: Option<Subresource>) -> Validated {
+/// `rules` are those for an update of the object itself.
+fn validate_update<T: Strategy>(
+    new: &T,
+    old: &T,
+    subresource: Option<Subresource>,
+    rules: UpdateValidator<T>,
+) -> Validated {
     let validate = |new: &T, errors: &mut ErrorList| {
         meta::validate_object_meta_update(new.metadata(), old.metadata(), T::STANDARD_FINALIZERS, errors);
         match subresource {
-            None => new.validate_update(old, errors),
+            None => rules(new, old, errors),
             Some(subresource) => new.validate_subresource(old, subresource, errors),
         }
     };

@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use skiff_apimachinery::field::ErrorList;
 use skiff_apimachinery::validation;
 use skiff_kube::meta::ObjectMeta;
@@ -12,6 +12,12 @@ use skiff_kube::{Metadata, Resource};
 
 /// Returns the problems of an object's name.
 pub(crate) type NameFormat = fn(&str) -> Vec<String>;
+
+/// Decodes a spec into its object.
+pub(crate) type SpecDecoder<T> = fn(&Map<String, Value>, &mut T) -> serde_json::Result<()>;
+
+/// Validates a new object against the old one.
+pub(crate) type UpdateValidator<T> = fn(&T, &T, &mut ErrorList);
 
 /// A subresource that writes a part of its object and has rules of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +52,12 @@ pub(crate) trait Strategy:
     const STANDARD_FINALIZERS: bool = true;
     /// Sets the defaults that `prepare_for_create` sets, and that the creator manages all the same.
     const MANAGED_DEFAULTS: Option<fn(&mut Self)> = None;
+    /// Decodes the part of a spec that the defaults and rules of a status update read; `None` for all of it.
+    const DECODE_SPEC_FOR_STATUS: Option<SpecDecoder<Self>> = None;
+    /// The rules of `validate_update` that read metadata other than the name. If set, an update that changes neither
+    /// name, spec nor status is decoded as a status update is, is not prepared, and gets only these rules: ratcheting
+    /// would drop the errors of all others.
+    const VALIDATE_METADATA_UPDATE: Option<UpdateValidator<Self>> = None;
 
     /// Sets defaults. It runs on every write and on reads of stored objects, so it must be idempotent.
     fn set_defaults(&mut self) {}
@@ -53,11 +65,6 @@ pub(crate) trait Strategy:
     /// Both sides of an edit as JSON. They may lack large fields that it left alone; `after` ends as it was.
     fn encode_edit(before: Self, after: &mut Self) -> [serde_json::Result<String>; 2] {
         [&before, &*after].map(serde_json::to_string)
-    }
-
-    /// The part of a spec that the defaults and rules of a status update read; `None` for all of it.
-    fn spec_for_status(_spec: &Value) -> Option<Value> {
-        None
     }
 
     /// The warnings about a new object as it is before `prepare_for_create`; an invalid one gets them too.

@@ -24,7 +24,6 @@ mod trim;
 mod update;
 mod warnings;
 
-use serde_json::Value;
 use skiff_kube::core::{Pod, PodSpec, PodTemplate, PodTemplateSpec};
 use skiff_kube::meta::ObjectMeta;
 use skiff_kube::pod::spec as spec_of;
@@ -41,10 +40,14 @@ pub(crate) use self::resources::{
 pub(crate) use self::warnings::template_warnings;
 use crate::meta;
 use crate::prelude::*;
+use crate::strategy::{SpecDecoder, UpdateValidator};
 
 pub(crate) static KINDS: Kinds = &[kind::<Pod>(), kind::<PodTemplate>()];
 
 impl Strategy for Pod {
+    const DECODE_SPEC_FOR_STATUS: Option<SpecDecoder<Self>> = Some(trim::decode_spec);
+    const VALIDATE_METADATA_UPDATE: Option<UpdateValidator<Self>> = Some(validate_metadata_update);
+
     fn prepare_warnings(&self) -> Vec<String> {
         warnings::app_armor_warnings(self)
     }
@@ -62,10 +65,6 @@ impl Strategy for Pod {
         let texts = [&before, &*after].map(serde_json::to_string);
         after.spec = spec;
         texts
-    }
-
-    fn spec_for_status(spec: &Value) -> Option<Value> {
-        Some(trim::for_status(spec))
     }
 
     fn prepare_for_create(&mut self) {
@@ -166,6 +165,12 @@ pub(crate) fn validate_template(template: &PodTemplateSpec, path: &Path, errors:
         let detail = "ephemeral containers not allowed in pod template";
         errors.forbidden(spec_path.child("ephemeralContainers"), detail);
     }
+}
+
+fn validate_metadata_update(pod: &Pod, old: &Pod, errors: &mut ErrorList) {
+    annotations::validate(&pod.metadata, spec_of(pod), &Path::new("metadata"), errors);
+    spec::validate_resource_claims(spec_of(pod), Some(&pod.metadata), &Path::new("spec"), errors);
+    annotations::validate_update(&pod.metadata, &old.metadata, errors);
 }
 
 /// The rules for a pod on every write of its spec.

@@ -98,7 +98,12 @@ pub(super) fn validate(spec: &PodSpec, pod: Option<&ObjectMeta>, path: &Path, er
     env::validate_file_volumes(spec, path, errors);
 }
 
-fn validate_resource_claims(spec: &PodSpec, pod: Option<&ObjectMeta>, path: &Path, errors: &mut ErrorList) {
+pub(super) fn validate_resource_claims(
+    spec: &PodSpec,
+    pod: Option<&ObjectMeta>,
+    path: &Path,
+    errors: &mut ErrorList,
+) {
     let mut names = HashSet::new();
     for (path, claim) in path.items("resourceClaims", &spec.resource_claims) {
         if pod.is_some_and(annotations::is_mirror) {
