@@ -6,7 +6,7 @@
 //! Upstream has no counterpart: Go preempts goroutines.
 
 use std::future::poll_fn;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -242,14 +242,19 @@ pub(crate) fn read_weight(text: &[u8]) -> usize {
 /// The memory that writing an object takes, from its JSON, YAML or protobuf: values cost far more than bytes, and
 /// objects, which gain defaults and managed fields, most.
 pub(crate) fn weight(text: &[u8]) -> usize {
-    let weight = |byte: &u8| match byte {
-        b'{' | b'[' => 2048,
-        // Line ends of YAML; tags and lengths of protobuf.
-        0..0x20 => 1024,
-        b',' => 512,
-        _ => PER_BYTE,
-    };
-    text.iter().map(weight).fold(0, usize::saturating_add)
+    // A table, because branches on these bytes cannot be predicted.
+    static WEIGHTS: LazyLock<[u16; 256]> = LazyLock::new(|| {
+        std::array::from_fn(|byte| match byte as u8 {
+            b'{' | b'[' => 2048,
+            // Line ends of YAML; tags and lengths of protobuf.
+            0..0x20 => 1024,
+            b',' => 512,
+            _ => PER_BYTE as u16,
+        })
+    });
+    let weights = &*WEIGHTS;
+    let sum: u64 = text.iter().map(|byte| u64::from(weights[usize::from(*byte)])).sum();
+    usize::try_from(sum).unwrap_or(usize::MAX)
 }
 
 /// Estimates the memory for a text. A long one is not even scanned on a worker.

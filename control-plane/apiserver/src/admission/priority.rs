@@ -54,7 +54,11 @@ impl Priority {
             };
         }
         let (classes, _) = listers.caches().of(&self.classes)?.objects("").await?;
-        let classes = classes.iter().filter_map(|class| project::<PriorityClass>(class).ok());
+        // The field is omitted if false, so most classes need no decoding.
+        let classes = classes.iter().filter(|class| {
+            std::str::from_utf8(class.json()).is_ok_and(|json| json.contains("globalDefault"))
+        });
+        let classes = classes.filter_map(|class| project::<PriorityClass>(class).ok());
         // Of several defaults, the lowest.
         Ok(classes.filter(|class| class.global_default == Some(true)).min_by_key(|class| class.value))
     }

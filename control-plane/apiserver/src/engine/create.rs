@@ -8,7 +8,7 @@ use serde_json::Value;
 use skiff_strategy::Decoded;
 
 use super::listers::RequestListers;
-use super::persist::{Attempt, Persisted};
+use super::persist::{Attempt, Persisted, ResponseForm};
 use super::{
     Engine, RequestContext, Target, metadata, prepare, storage_prefix, storage_version, struct_size,
     subresource, validate,
@@ -34,7 +34,7 @@ impl Engine {
         namespace: &str,
         object: Value,
     ) -> Result<Value> {
-        Ok(self.create_persisted(ctx, resource, namespace, object).await?.object)
+        Ok(self.create_persisted(ctx, resource, namespace, object, ResponseForm::Object).await?.object)
     }
 
     /// The same, with the response's JSON.
@@ -44,6 +44,7 @@ impl Engine {
         resource: &Arc<Resource>,
         namespace: &str,
         mut object: Value,
+        form: ResponseForm,
     ) -> Result<Persisted> {
         // Only a generated name is tried again. The text takes a fraction of a copy's time and memory.
         let is_named = !object::text(&object, "metadata.name").is_empty();
@@ -51,7 +52,7 @@ impl Engine {
         let mut attempts = 1;
         loop {
             let may_retry = metadata::generate_name(&mut object)? && attempts < MAX_GENERATE_NAME_ATTEMPTS;
-            match self.create_named(ctx, resource, namespace, object, false).await {
+            match self.create_named(ctx, resource, namespace, object, false, form).await {
                 Err(error) if may_retry && error.reason() == "AlreadyExists" => attempts += 1,
                 done => return done,
             }
@@ -67,6 +68,7 @@ impl Engine {
         namespace: &str,
         mut new: Value,
         applied: bool,
+        form: ResponseForm,
     ) -> Result<Persisted> {
         metadata::fill_system_fields(&mut new, resource, namespace)?;
         let schema = &resource.schema()?;
@@ -106,7 +108,7 @@ impl Engine {
             self.roll_back(&allocated).await;
             return Err(error);
         }
-        let created = self.insert(ctx, &target, new, is_canonical).await;
+        let created = self.insert(ctx, &target, new, is_canonical, form).await;
         // After a timeout the Service may exist and use its allocations.
         if created.as_ref().is_err_and(|error| error.code() < 500) {
             self.roll_back(&allocated).await;
@@ -137,6 +139,7 @@ impl Engine {
         target: &Target,
         new: Value,
         is_canonical: bool,
+        form: ResponseForm,
     ) -> Result<Persisted> {
         let resource = &target.resource;
         let stored = storage_version::stored(resource, new);
@@ -146,7 +149,7 @@ impl Engine {
                 None => Persisted::new(target, stored, None),
             };
         }
-        match self.persist(target, stored, None, is_canonical).await? {
+        match self.persist(target, stored, None, is_canonical, form).await? {
             Attempt::Done(created) => Ok(created),
             Attempt::Conflict(_) => Err(Error::already_exists(resource, &target.name)),
         }

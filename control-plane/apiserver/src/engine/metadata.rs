@@ -73,7 +73,7 @@ pub(super) fn system_fields(object: &Value) -> Value {
     let fields = SYSTEM_FIELDS
         .iter()
         .filter_map(|field| Some(((*field).to_owned(), object["metadata"].get(field)?.clone())));
-    json!({ "metadata": fields.collect::<Map<_, _>>() })
+    Value::from_iter([("metadata", fields.collect::<Map<_, _>>())])
 }
 
 /// Restores the system fields from `old`.
@@ -129,9 +129,7 @@ pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
 /// Checks UID and resourceVersion preconditions; 409 if one fails.
 pub(super) fn check_expected(resource: &Resource, live: &Value, uid: &str, version: &str) -> Result<()> {
     let name = object::text(live, "metadata.name");
-    let is = |field: &str| {
-        object::at(live, &format!("metadata.{field}")).and_then(Value::as_str).unwrap_or_default()
-    };
+    let is = |field: &str| object::text(&live["metadata"], field);
     if !uid.is_empty() && uid != is("uid") {
         let why =
             format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {}", is("uid"));

@@ -41,7 +41,7 @@ use skiff_strategy::Decoded;
 
 pub use change::Change;
 pub use delete::{DeleteOptions, Deleted, FOREGROUND, ORPHAN, Propagation};
-pub(crate) use persist::Persisted;
+pub(crate) use persist::{Persisted, ResponseForm};
 pub(crate) use read::parse_version;
 pub use read::{ListQuery, Listed, ResourceVersionMatch};
 pub(crate) use service_allocator::ServiceAllocator;

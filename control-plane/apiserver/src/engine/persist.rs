@@ -12,8 +12,17 @@ use crate::error::Result;
 use crate::object;
 use crate::storage::{Outcome, Serialized};
 
+/// What the caller of a write reads of its result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ResponseForm {
+    Object,
+    /// Only its JSON and its revision. The tree is then freed before the transaction, while it is in the CPU's cache.
+    Json,
+}
+
 /// The response to a write.
 pub(crate) struct Persisted {
+    /// May be null for [`ResponseForm::Json`].
     pub(crate) object: Value,
     /// The stored text and its revision, if they are that object.
     text: Option<(Serialized, i64)>,
@@ -23,6 +32,14 @@ impl Persisted {
     /// For an object in the storage version.
     pub(super) fn new(target: &Target, stored: Value, revision: Option<i64>) -> Result<Persisted> {
         Ok(target.view_owned(subresource::to_response(&target.resource, stored, revision)?).into())
+    }
+
+    /// Its resourceVersion; 0 if it has none.
+    pub(crate) fn revision(&self) -> i64 {
+        match &self.text {
+            Some((_, revision)) => *revision,
+            None => object::text(&self.object, "metadata.resourceVersion").parse().unwrap_or(0),
+        }
     }
 
     pub(crate) fn to_json(&self) -> Result<Vec<u8>> {
@@ -55,6 +72,7 @@ impl Engine {
         stored: Value,
         current: Option<&KeyValue>,
         is_canonical: bool,
+        form: ResponseForm,
     ) -> Result<Attempt> {
         let resource = &target.resource;
         let lease = self.lease(resource).await?;
@@ -65,6 +83,7 @@ impl Engine {
         let (at, replaced_bytes) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.value.len()));
         self.caches.check_capacity(&target.namespace, text.json().len().saturating_sub(replaced_bytes))?;
         let registration = if is_canonical { self.caches.register(resource, &stored, &text) } else { None };
+        let stored = (form == ResponseForm::Object || !is_response).then_some(stored);
         let (prefix, key) = (storage_prefix(resource)?, target.key());
         let revision = match self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await? {
             Outcome::Done(revision) => revision,
@@ -74,6 +93,10 @@ impl Engine {
             registration.keep();
         }
         let text = is_response.then_some((text, revision));
-        Ok(Attempt::Done(Persisted { text, ..Persisted::new(target, stored, Some(revision))? }))
+        let object = match stored {
+            Some(stored) => Persisted::new(target, stored, Some(revision))?.object,
+            None => Value::Null,
+        };
+        Ok(Attempt::Done(Persisted { object, text }))
     }
 }

@@ -141,7 +141,9 @@ impl Engine {
 
     /// The object that a write starts from, in the served version.
     pub(super) fn live(&self, target: &Target, kv: &KeyValue) -> Result<Value> {
-        Ok(served(&target.resource, self.decode(&target.resource, &target.key(), kv)?.value()?))
+        let stored = self.decode(&target.resource, &target.key(), kv)?;
+        let object = skiff_apimachinery::value::from_slice(stored.json()).map_err(Error::internal)?;
+        Ok(served(&target.resource, object))
     }
 
     /// Lets the watch cache finish large objects that were just written, which saves decoding them a second time.

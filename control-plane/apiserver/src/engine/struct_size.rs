@@ -11,8 +11,6 @@ use crate::resource::Resource;
 
 /// The fields, set or not, of all list items in a spec, a status or the like. Each takes about 24 bytes.
 const MAX_FIELDS: usize = 750_000;
-/// Structs are inline to fewer levels than this, unless a type contains itself.
-const MAX_DEPTH: usize = 8;
 
 /// Refuses an object with too many list items, unless it was stored with as many.
 pub(super) fn check(resource: &Resource, schema: &Schema, new: &Value, live: &Value) -> Result<()> {
@@ -42,18 +40,9 @@ fn fields_in_lists(value: &Value, ty: &Type) -> usize {
         }
         (Value::Array(items), Type::List(list)) => {
             let nested: usize = items.iter().map(|item| fields_in_lists(item, &list.items)).sum();
-            items.len() * inline_fields(&list.items, 0) + nested
+            items.len() * list.items.inline_fields() + nested
         }
         _ => 0,
-    }
-}
-
-fn inline_fields(ty: &Type, depth: usize) -> usize {
-    match ty {
-        Type::Object(object) if depth < MAX_DEPTH => {
-            object.fields.iter().map(|field| inline_fields(&field.ty, depth + 1)).sum()
-        }
-        _ => 1,
     }
 }
 

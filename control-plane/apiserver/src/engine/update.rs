@@ -3,11 +3,12 @@
 //! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
 use serde_json::Value;
+use skiff_apimachinery::value::equal;
 use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_strategy::Decoded;
 
-use super::persist::{Attempt, Persisted};
+use super::persist::{Attempt, Persisted, ResponseForm};
 use super::{
     Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prepare,
     storage_prefix, storage_version, struct_size, subresource, validate,
@@ -44,7 +45,7 @@ impl Engine {
         target: &Target,
         change: &Change,
     ) -> Result<(Value, bool)> {
-        let (updated, is_new) = self.update_persisted(ctx, target, change).await?;
+        let (updated, is_new) = self.update_persisted(ctx, target, change, ResponseForm::Object).await?;
         Ok((updated.object, is_new))
     }
 
@@ -54,13 +55,16 @@ impl Engine {
         ctx: &RequestContext,
         target: &Target,
         change: &Change,
+        form: ResponseForm,
     ) -> Result<(Persisted, bool)> {
         let prefix = storage_prefix(&target.resource)?;
         let mut kv = self.storage.get(prefix, &target.key(), false).await?;
         for _ in 0..MAX_CONFLICT_RETRIES {
-            let Some(current) = &mut kv else { return self.create_on_update(ctx, target, change).await };
+            let Some(current) = &mut kv else {
+                return self.create_on_update(ctx, target, change, form).await;
+            };
             self.caches.to_served_version(&target.resource, [&mut *current]).await?;
-            match self.try_update(ctx, target, change, current).await? {
+            match self.try_update(ctx, target, change, current, form).await? {
                 Attempt::Done(object) => return Ok((object, false)),
                 Attempt::Conflict(now) => kv = now,
             }
@@ -74,6 +78,7 @@ impl Engine {
         ctx: &RequestContext,
         target: &Target,
         change: &Change,
+        form: ResponseForm,
     ) -> Result<(Persisted, bool)> {
         let resource = &target.resource;
         // A request with a UID or resourceVersion precondition gets 404 instead.
@@ -100,7 +105,7 @@ impl Engine {
         // The name on the URL is the one that was authorized.
         check_name(target, &new)?;
         self.admission.authorize_create(ctx, target).await?;
-        let made = self.create_named(ctx, resource, &target.namespace, new, applied).await?;
+        let made = self.create_named(ctx, resource, &target.namespace, new, applied, form).await?;
         Ok((made, true))
     }
 
@@ -110,6 +115,7 @@ impl Engine {
         target: &Target,
         change: &Change,
         kv: &KeyValue,
+        form: ResponseForm,
     ) -> Result<Attempt> {
         let resource = &target.resource;
         change.check_current(target, kv)?;
@@ -137,10 +143,13 @@ impl Engine {
             }
             false => {
                 // The watch cache may decode the result meanwhile, and only a Service has allocations to release.
-                if resource.builtin() != "Service" {
+                let form = if resource.builtin() == "Service" {
+                    ResponseForm::Object
+                } else {
                     live = Value::Null;
-                }
-                self.write(ctx, target, new, kv, is_canonical).await
+                    form
+                };
+                self.write(ctx, target, new, kv, is_canonical, form).await
             }
         };
         match &tried {
@@ -175,7 +184,16 @@ impl Engine {
         metadata::preserve_immutable(&mut new, live)?;
         let schema = &resource.schema()?;
         struct_size::check(resource, schema, &new, live)?;
-        let mut new = defaulted(target, new, schema)?;
+        let is_spec_final = match part {
+            Some(part) => part.part == SubresourceKind::Status && resource.custom.is_none(),
+            // The result of a patch is normalized, and no default of a pod's spec depends on its metadata.
+            None => {
+                matches!(change, Change::Json(_) | Change::Merge(_) | Change::Strategic(_))
+                    && resource.builtin() == "Pod"
+                    && equal(&new["spec"], &live["spec"])
+            }
+        };
+        let mut new = defaulted(target, new, schema, is_spec_final)?;
         // A Binding was admitted as such, and has no field manager.
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
             return Ok(new);
@@ -242,6 +260,7 @@ impl Engine {
         new: Value,
         kv: &KeyValue,
         is_canonical: bool,
+        form: ResponseForm,
     ) -> Result<Attempt> {
         let resource = &target.resource;
         let goes = should_delete_during_update(&new, target);
@@ -250,7 +269,7 @@ impl Engine {
             return Persisted::new(target, stored, Some(kv.mod_revision)).map(Attempt::Done);
         }
         if !goes {
-            return self.persist(target, stored, Some(kv), is_canonical).await;
+            return self.persist(target, stored, Some(kv), is_canonical, form).await;
         }
         Ok(match self.storage.delete(storage_prefix(resource)?, &target.key(), kv.mod_revision).await? {
             Outcome::Done(revision) => Attempt::Done(Persisted::new(target, stored, Some(revision))?),
@@ -259,11 +278,11 @@ impl Engine {
     }
 }
 
-/// Sets defaults and normalizes. Status updates and Bindings bring a stored spec, which needs less of both.
-fn defaulted(target: &Target, mut new: Value, schema: &Schema) -> Result<Value> {
+/// Sets defaults and normalizes. A final spec needs neither, and that of a Binding has its defaults.
+fn defaulted(target: &Target, mut new: Value, schema: &Schema, is_spec_final: bool) -> Result<Value> {
     let mut stored_spec = None;
     match target.part.as_ref().map(|part| part.part) {
-        Some(SubresourceKind::Status) if target.resource.custom.is_none() => {
+        _ if is_spec_final => {
             target.resource.set_status_defaults(&mut new);
             stored_spec = new.get_mut("spec").and_then(Value::as_object_mut).map(std::mem::take);
         }

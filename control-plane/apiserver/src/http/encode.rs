@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
 use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
-use crate::engine::{Persisted, served};
+use crate::engine::{Persisted, ResponseForm, served};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::Target;
@@ -64,6 +64,11 @@ impl Encoder {
     /// Encodes the response to a write.
     pub(super) fn persisted(&self, persisted: &Persisted) -> Result<Vec<u8>> {
         if self.is_whole_json() { persisted.to_json() } else { self.object(&persisted.object) }
+    }
+
+    /// What [`Encoder::persisted`] needs.
+    pub(super) fn response_form(&self) -> ResponseForm {
+        if self.is_whole_json() { ResponseForm::Json } else { ResponseForm::Object }
     }
 
     fn is_whole_json(&self) -> bool {

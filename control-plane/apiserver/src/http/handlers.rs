@@ -135,7 +135,9 @@ impl ApiServer {
         if !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
             return Err(Error::new(500, "", "resourceVersion should not be set on objects to be created"));
         }
-        let created = self.engine.create_persisted(ctx, &target.resource, &target.namespace, object).await?;
+        let form = encoder.response_form();
+        let created =
+            self.engine.create_persisted(ctx, &target.resource, &target.namespace, object, form).await?;
         Ok(respond(201, encoder.answer, encoder.persisted(&created)?))
     }
 
@@ -154,7 +156,8 @@ impl ApiServer {
             Verb::Update => Change::Replace(body::decode(ctx, &content, &text, &*target.schema()?)?),
             _ => patch(target, ctx, &asked.parameters, &content, &text)?,
         };
-        let (updated, is_new) = self.engine.update_persisted(ctx, target, &change).await?;
+        let (updated, is_new) =
+            self.engine.update_persisted(ctx, target, &change, encoder.response_form()).await?;
         Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.persisted(&updated)?))
     }
 

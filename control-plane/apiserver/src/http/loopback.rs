@@ -13,15 +13,14 @@ use super::request_info::RequestInfo;
 use super::{ApiServer, body, handlers};
 use crate::auth::User;
 use crate::budget::Flow;
-use crate::engine::{Change, DeleteOptions, Persisted};
+use crate::engine::{Change, DeleteOptions, Persisted, ResponseForm};
 use crate::error::{Error, Result};
+use crate::offload;
 use crate::request::RequestContext;
-use crate::{object, offload};
 
 fn written(response: impl Into<Persisted>) -> Result<Written> {
     let response: Persisted = response.into();
-    let revision = object::text(&response.object, "metadata.resourceVersion").parse().unwrap_or(0);
-    Ok(Written { body: response.to_json()?.into(), revision })
+    Ok(Written { body: response.to_json()?.into(), revision: response.revision() })
 }
 
 impl ApiServer {
@@ -50,7 +49,15 @@ impl ApiServer {
                     return written(self.create_non_persisted(&target, &ctx, object).await?);
                 }
                 return written(
-                    self.engine.create_persisted(&ctx, &target.resource, &target.namespace, object).await?,
+                    self.engine
+                        .create_persisted(
+                            &ctx,
+                            &target.resource,
+                            &target.namespace,
+                            object,
+                            ResponseForm::Json,
+                        )
+                        .await?,
                 );
             }
             Verb::Delete => {
@@ -68,7 +75,7 @@ impl ApiServer {
             }
             Verb::List | Verb::Watch | Verb::DeleteCollection => return Err(Error::method_not_allowed()),
         };
-        written(self.engine.update_persisted(&ctx, &target, &change).await?.0)
+        written(self.engine.update_persisted(&ctx, &target, &change, ResponseForm::Json).await?.0)
     }
 
     /// Starts a watch, on the whole HTTP path.

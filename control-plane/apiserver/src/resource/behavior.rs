@@ -117,7 +117,11 @@ impl Resource {
         part: Option<SubresourceKind>,
         decoded: &mut Decoded,
     ) -> bool {
-        let subresource = part.and_then(SubresourceKind::typed);
+        let subresource = match part {
+            // Its spec has its defaults too, and its validation takes no struct.
+            Some(SubresourceKind::Binding) => Some(Typed::Status),
+            _ => part.and_then(SubresourceKind::typed),
+        };
         // A Service has defaults that only a read sets.
         self.kind != "Service"
             && self.is_plain()
