@@ -48,7 +48,7 @@ impl Budget {
 
     fn covers(&self, pod: &PodInfo) -> bool {
         pod.key.namespace == self.namespace
-            && self.selector.matches_set(Some(&pod.labels))
+            && self.selector.matches(|key| pod.label(key))
             && !self.disrupted.contains(&pod.key.name)
     }
 }

@@ -28,7 +28,8 @@ use crate::plugins::{imagelocality, podtopologyspread};
 pub(crate) struct PodInfo {
     pub(crate) key: ObjectKey,
     pub(crate) uid: String,
-    pub(crate) labels: BTreeMap<String, String>,
+    /// Sorted by key.
+    pub(crate) labels: Box<[(String, String)]>,
     /// The UID of its controller, whose pods are spread by default.
     pub(crate) controller: Option<Box<str>>,
     /// The Unix time of its start; the latest possible until it has started.
@@ -249,7 +250,7 @@ impl PodInfo {
             .and(limits::TOLERATIONS.check(limits::len(&spec.tolerations)))
             .and(limits::RESOURCES.check(requests.names()))
             .and(limits::CLAIMS.check(claims.len()));
-        Ok(PodInfo {
+        let mut info = PodInfo {
             exceeded: within_limits.err(),
             key: pod.key(),
             uid: metadata.uid.unwrap_or_default(),
@@ -294,8 +295,19 @@ impl PodInfo {
                 .map(|constraint| podtopologyspread::Constraint::new(constraint, &labels))
                 .collect(),
             claims,
-            labels,
-        })
+            labels: labels.into_iter().collect(),
+        };
+        if !info.node_name.is_empty() {
+            // Only the pod's own scheduling cycle reads these.
+            (info.images, info.tolerations, info.spread_constraints) = Default::default();
+            (info.required_node_affinity, info.preferred_node_affinity) = Default::default();
+        }
+        Ok(info)
+    }
+
+    pub(crate) fn label(&self, key: &str) -> Option<&str> {
+        let index = self.labels.binary_search_by(|(own, _)| own.as_str().cmp(key)).ok()?;
+        Some(&self.labels[index].1)
     }
 
     pub(crate) fn scheduler_name(&self) -> &str {

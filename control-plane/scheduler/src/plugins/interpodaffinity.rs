@@ -52,7 +52,7 @@ impl AffinityTerm {
                 selector.matches(|key| namespace.as_ref()?.label(key))
             }
         };
-        self.selector.as_ref().is_some_and(|selector| selector.matches_set(Some(&pod.labels)))
+        self.selector.as_ref().is_some_and(|selector| selector.matches(|key| pod.label(key)))
             && (self.namespaces.contains(&pod.key.namespace)
                 || self.namespace_selector.as_ref().is_some_and(selects_namespace))
     }

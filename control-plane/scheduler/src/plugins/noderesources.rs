@@ -109,12 +109,14 @@ impl NodeResources {
     /// Higher where the pod lowers the standard deviation of the shares in use.
     pub(crate) fn balanced_allocation_score(&self, pod: &PodInfo, node: &NodeInfo) -> i64 {
         let balance = |requests: &[&Resources]| {
-            let used: Vec<f64> =
-                self.balanced.iter().filter_map(|(name, _)| utilization(name, pod, node, requests)).collect();
-            let deviation = match used[..] {
-                [] | [_] => 0.0,
-                [one, other] => (one - other).abs() / 2.0,
+            let shares =
+                || self.balanced.iter().filter_map(|(name, _)| utilization(name, pod, node, requests));
+            let mut first = shares();
+            let deviation = match (first.next(), first.next(), first.next()) {
+                (_, None, _) => 0.0,
+                (Some(one), Some(other), None) => (one - other).abs() / 2.0,
                 _ => {
+                    let used: Vec<f64> = shares().collect();
                     let mean = used.iter().sum::<f64>() / used.len() as f64;
                     (used.iter().map(|share| (share - mean).powi(2)).sum::<f64>() / used.len() as f64).sqrt()
                 }

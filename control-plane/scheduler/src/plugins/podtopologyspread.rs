@@ -53,7 +53,7 @@ impl Constraint {
     }
 
     fn selects(&self, pod: &PodInfo) -> bool {
-        self.selector.as_ref().is_some_and(|selector| selector.matches_set(Some(&pod.labels)))
+        self.selector.as_ref().is_some_and(|selector| selector.matches(|key| pod.label(key)))
             || (self.controller.is_some() && self.controller == pod.controller)
     }
 
@@ -84,9 +84,10 @@ impl Constraint {
 /// Gives a pending pod without constraints those of its profile, if it has a controller.
 pub(crate) fn apply_defaults(pod: &mut PodInfo, defaults: &[TopologySpreadConstraint]) {
     if pod.spread_constraints.is_empty() && pod.controller.is_some() && pod.node_name.is_empty() {
+        let labels: BTreeMap<String, String> = pod.labels.iter().cloned().collect();
         let constraints = defaults.iter().map(|default| Constraint {
             controller: pod.controller.clone(),
-            ..Constraint::new(default.clone(), &pod.labels)
+            ..Constraint::new(default.clone(), &labels)
         });
         pod.spread_constraints = constraints.collect();
     }
