@@ -153,22 +153,25 @@ pub(crate) fn feasible_nodes<'a>(
     cycle: &Cycle<'a>,
     next_start: &mut usize,
 ) -> Result<Vec<&'a NodeInfo>, FitError> {
-    let nodes: Vec<&NodeInfo> = cycle.cache.nodes().collect();
     if cycle.volumes.is_err() || cycle.devices.is_err() {
         return Err(FitError {
-            nodes: nodes.len(),
+            nodes: cycle.cache.nodes().count(),
             claim_error: cycle.volumes.as_ref().err().cloned().map(Box::new),
             device_error: cycle.devices.as_ref().err().cloned().map(Box::new),
             ..FitError::default()
         });
     }
-    // A preemptor takes the room that it has made.
-    if let Some(nomination) = cycle.nominator.get(&cycle.pod.uid)
-        && let Some(node) =
-            nodes.iter().find(|node| node.name == nomination.node && cycle.filter(node, &[]).is_ok())
+    // A preemptor takes the room that it has made, and a pod that names its node needs no search.
+    let nominated = cycle.nominator.get(&cycle.pod.uid).map(|nomination| nomination.node.as_str());
+    let named =
+        cycle.pod.required_node_affinity.only_node().filter(|_| cycle.profile.filters(Plugin::NodeAffinity));
+    if let Some(name) = nominated.or(named)
+        && let Some(node) = cycle.cache.node(name).filter(|info| info.node.is_some())
+        && cycle.filter(node, &[]).is_ok()
     {
-        return Ok(vec![*node]);
+        return Ok(vec![node]);
     }
+    let nodes: Vec<&NodeInfo> = cycle.cache.nodes().collect();
     let enough = feasible_nodes_to_find(nodes.len(), cycle.profile.percentage_of_nodes);
     let (mut feasible, mut error) = (Vec::new(), FitError { nodes: nodes.len(), ..FitError::default() });
     let start = next_start.checked_rem(nodes.len()).unwrap_or(0);

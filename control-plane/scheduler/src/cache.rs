@@ -10,6 +10,17 @@ use crate::framework::{NodeInfo, PodInfo};
 use crate::plugins::dynamicresources::DeviceCache;
 use crate::storage::StorageCache;
 
+/// Numbers by name, of which none is zero.
+pub(crate) type Counts = HashMap<Box<str>, i64>;
+
+fn adjust(counts: &mut Counts, name: &str, change: i64) {
+    match counts.get_mut(name) {
+        Some(count) if *count + change != 0 => *count += change,
+        Some(_) => _ = counts.remove(name),
+        None => _ = counts.insert(name.into(), change),
+    }
+}
+
 /// The scheduler's view of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Cache {
@@ -18,6 +29,11 @@ pub(crate) struct Cache {
     pod_nodes: HashMap<String, String>,
     /// The UIDs of the pods with inter-pod affinity or anti-affinity.
     pods_with_affinity: HashSet<String>,
+    /// By the UID of a controller, its pods on each node that are not terminating.
+    controlled: HashMap<Box<str>, Counts>,
+    /// How many nodes exist, and how many of them have each image.
+    node_count: i64,
+    image_nodes: Counts,
     pub(crate) storage: StorageCache,
     pub(crate) devices: DeviceCache,
 }
@@ -25,13 +41,16 @@ pub(crate) struct Cache {
 impl Cache {
     /// Adds or updates a node; returns whether unschedulable pods may fit now.
     pub(crate) fn update_node(&mut self, node: &Cached<Node>) -> Result<bool, Error> {
+        self.count_node(node.name(), -1);
         let changed = self.entry(node.name()).set_node(node);
+        self.count_node(node.name(), 1);
         self.prune(node.name());
         changed
     }
 
     /// Removes a node. Its pods stay until they are deleted too.
     pub(crate) fn remove_node(&mut self, name: &str) {
+        self.count_node(name, -1);
         if let Some(info) = self.nodes.get_mut(name) {
             info.node = None;
         }
@@ -40,9 +59,8 @@ impl Cache {
 
     /// Adds or updates a pod that is bound to a node, or assumed on it.
     pub(crate) fn add_pod(&mut self, pod: Arc<PodInfo>, node: &str) {
-        if self.pod_nodes.get(&pod.uid).is_some_and(|assumed| assumed != node) {
-            self.remove_pod(&pod.uid);
-        }
+        self.remove_pod(&pod.uid);
+        self.count_controlled(&pod, node, 1);
         self.pod_nodes.insert(pod.uid.clone(), node.to_owned());
         if !pod.terms.is_empty() {
             self.pods_with_affinity.insert(pod.uid.clone());
@@ -54,8 +72,11 @@ impl Cache {
     pub(crate) fn remove_pod(&mut self, uid: &str) -> bool {
         let Some(name) = self.pod_nodes.remove(uid) else { return false };
         self.pods_with_affinity.remove(uid);
-        if let Some(node) = self.nodes.get_mut(&name) {
+        if let Some(node) = self.nodes.get_mut(&name)
+            && let Some(pod) = node.pods.get(uid).cloned()
+        {
             node.remove_pod(uid);
+            self.count_controlled(&pod, &name, -1);
         }
         self.prune(&name);
         true
@@ -83,6 +104,33 @@ impl Cache {
     /// The nodes that exist, by name.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
         self.nodes.values().filter(|info| info.node.is_some())
+    }
+
+    /// How many pods of a controller each node has that are not terminating; `None` if there is none.
+    pub(crate) fn controlled_by(&self, controller: &str) -> Option<&Counts> {
+        self.controlled.get(controller)
+    }
+
+    /// The share of all nodes that have an image; `None` if none has.
+    pub(crate) fn image_spread(&self, image: &str) -> Option<f64> {
+        self.image_nodes.get(image).map(|nodes| *nodes as f64 / self.node_count.max(1) as f64)
+    }
+
+    fn count_node(&mut self, name: &str, change: i64) {
+        let Some(info) = self.nodes.get(name).filter(|info| info.node.is_some()) else { return };
+        self.node_count += change;
+        for image in info.image_sizes.keys() {
+            adjust(&mut self.image_nodes, image, change);
+        }
+    }
+
+    fn count_controlled(&mut self, pod: &PodInfo, node: &str, change: i64) {
+        let Some(controller) = pod.controller.as_deref().filter(|_| !pod.is_terminating) else { return };
+        let counts = self.controlled.entry(controller.into()).or_default();
+        adjust(counts, node, change);
+        if counts.is_empty() {
+            self.controlled.remove(controller);
+        }
     }
 
     fn entry(&mut self, name: &str) -> &mut NodeInfo {

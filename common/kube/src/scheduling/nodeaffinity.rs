@@ -93,6 +93,15 @@ impl RequiredNodeAffinity {
         RequiredNodeAffinity::new(spec.node_selector.as_ref(), affinity)
     }
 
+    /// The only node that can match, if a single term names it, as that of a DaemonSet's pod does.
+    pub fn only_node(&self) -> Option<&str> {
+        let [term] = self.terms.as_ref()?.node_selector_terms.as_slice() else { return None };
+        term.match_fields.iter().flatten().find_map(|field| match field.values.as_deref() {
+            Some([name]) if field.key == "metadata.name" && field.operator == "In" => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
     /// Whether the pod may run on a node.
     pub fn matches(&self, node: &dyn NodeLabels) -> bool {
         let any_term =

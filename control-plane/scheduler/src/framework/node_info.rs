@@ -11,6 +11,9 @@ use skiff_servicelb::annotation::Served;
 
 use super::{PodInfo, Resources};
 
+const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
+const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
+
 /// A node, and the pods that are bound to it or assumed on it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeInfo {
@@ -30,8 +33,9 @@ pub(crate) struct NodeInfo {
     pub(crate) non_zero_requested: Resources,
     /// By UID.
     pub(crate) pods: HashMap<String, Arc<PodInfo>>,
-    /// The number of pods that are not terminating, by the UID of their controller.
-    controlled: HashMap<Box<str>, i64>,
+    /// What the default spread constraints read of its labels.
+    pub(crate) has_hostname: bool,
+    pub(crate) zone: Option<Box<str>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -86,6 +90,8 @@ impl NodeInfo {
             && self.node.as_ref().is_some_and(same_labels);
         (self.taints, self.unschedulable, self.allocatable) = (taints, unschedulable, allocatable);
         (self.node, self.load_balancers) = (Some(node.clone()), Arc::new(served));
+        self.has_hostname = node.label(LABEL_HOSTNAME).is_some();
+        self.zone = node.label(LABEL_ZONE).map(Box::from);
         let sizes = |image: ContainerImage| {
             image.names.into_iter().flatten().map(move |name| (name, image.size_bytes.unwrap_or(0)))
         };
@@ -102,7 +108,6 @@ impl NodeInfo {
         self.remove_pod(&pod.uid);
         self.requested.add(&pod.requests);
         self.non_zero_requested.add(&pod.non_zero_requests);
-        self.count_controlled(&pod, 1);
         self.pods.insert(pod.uid.clone(), pod);
     }
 
@@ -110,21 +115,7 @@ impl NodeInfo {
         if let Some(pod) = self.pods.remove(uid) {
             self.requested.subtract(&pod.requests);
             self.non_zero_requested.subtract(&pod.non_zero_requests);
-            self.count_controlled(&pod, -1);
         }
-    }
-
-    fn count_controlled(&mut self, pod: &PodInfo, change: i64) {
-        let Some(controller) = pod.controller.as_deref().filter(|_| !pod.is_terminating) else { return };
-        match self.controlled_by(controller) + change {
-            0 => self.controlled.remove(controller),
-            count => self.controlled.insert(controller.into(), count),
-        };
-    }
-
-    /// How many of its pods have this controller and are not terminating.
-    pub(crate) fn controlled_by(&self, controller: &str) -> i64 {
-        self.controlled.get(controller).copied().unwrap_or(0)
     }
 
     /// How many of its pods meet a condition.

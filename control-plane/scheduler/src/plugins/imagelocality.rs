@@ -17,12 +17,9 @@ pub(crate) fn normalized_image_name(image: &str) -> String {
 /// The scores of the feasible nodes. An image counts by the share of all nodes that have it, so that the first
 /// nodes to pull it do not attract every pod.
 pub(crate) fn scores(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<i64> {
-    let nodes = cache.nodes().count().max(1) as f64;
-    let spread = |image: &String| {
-        cache.nodes().filter(|node| node.image_sizes.contains_key(image)).count() as f64 / nodes
-    };
-    let images: Vec<_> = pod.images.iter().map(|image| (image, spread(image))).collect();
-    let max = MAX_CONTAINER_THRESHOLD * images.len().max(1) as i64;
+    let images: Vec<_> =
+        pod.images.iter().filter_map(|image| Some((image, cache.image_spread(image)?))).collect();
+    let max = MAX_CONTAINER_THRESHOLD * pod.images.len().max(1) as i64;
     let score = |node: &&NodeInfo| {
         let sizes =
             images.iter().filter_map(|(image, spread)| Some(*node.image_sizes.get(*image)? as f64 * spread));

@@ -3,7 +3,7 @@
 //!
 //! Upstream: `plugins/podtopologyspread`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use skiff_kube::core::TopologySpreadConstraint;
 use skiff_kube::labels::Selector;
@@ -12,9 +12,9 @@ use super::{DomainCounts, merge_match_label_keys, tainttoleration};
 use crate::cache::Cache;
 use crate::framework::{FilterResult, MAX_NODE_SCORE, NodeInfo, PodChanges, PodInfo, Rejection};
 
-/// The topology keys of the default constraints, with their `maxSkew`.
-const DEFAULT_CONSTRAINTS: [(&str, i64); 2] =
-    [("kubernetes.io/hostname", 3), ("topology.kubernetes.io/zone", 5)];
+/// The `maxSkew` of the default constraints.
+const HOSTNAME_MAX_SKEW: i64 = 3;
+const ZONE_MAX_SKEW: i64 = 5;
 const REASON: &str = "node(s) didn't match pod topology spread constraints";
 
 /// A parsed `TopologySpreadConstraint`.
@@ -153,38 +153,66 @@ impl<'a> PodTopologySpread<'a> {
     }
 }
 
-/// The topology key, `maxSkew` and counts of each preferred constraint, or of the default ones.
-fn preferred<'a>(pod: &'a PodInfo, cache: &Cache) -> Vec<(&'a str, i64, DomainCounts)> {
-    let Some(controller) = pod.controller.as_deref().filter(|_| pod.spread_constraints.is_empty()) else {
-        let preferred = pod.spread_constraints.iter().filter(|constraint| !constraint.required);
-        return preferred
-            .map(|one| (one.topology_key.as_str(), one.max_skew, one.count(pod, cache)))
-            .collect();
-    };
-    let mut defaults =
-        Vec::from(DEFAULT_CONSTRAINTS.map(|(key, max_skew)| (key, max_skew, DomainCounts::new())));
-    for node in cache.nodes().filter(|node| pod.required_node_affinity.matches(*node)) {
-        let siblings = node.controlled_by(controller);
-        defaults.iter_mut().for_each(|(key, _, counts)| add(counts, node, key, siblings));
+/// Scores a domain by its matching pods. Upstream: `scoreForCount` and `topologyNormalizingWeight`.
+fn scorer(domains: usize, max_skew: i64) -> impl Fn(i64) -> f64 {
+    let weight = ((domains + 2) as f64).ln();
+    move |count| count as f64 * weight + (max_skew - 1) as f64
+}
+
+/// The sums over the default constraints. Beside the feasible nodes, it reads only those with pods of the controller.
+fn default_sums(pod: &PodInfo, controller: &str, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<Option<f64>> {
+    let siblings = cache.controlled_by(controller);
+    let mut zones: HashMap<&str, i64> =
+        feasible.iter().filter_map(|node| Some((node.zone.as_deref()?, 0))).collect();
+    if !zones.is_empty() {
+        for (name, pods) in siblings.into_iter().flatten() {
+            if let Some(node) = cache.node(name).filter(|info| info.node.is_some())
+                && let Some(zone) = node.zone.as_deref()
+                && let Some(count) = zones.get_mut(zone)
+                && pod.required_node_affinity.matches(node)
+            {
+                *count += *pods;
+            }
+        }
     }
-    defaults
+    // The nodes without a zone are one more domain.
+    let domains = zones.len() + usize::from(feasible.iter().any(|node| node.zone.is_none()));
+    let (by_node, by_zone) = (scorer(feasible.len(), HOSTNAME_MAX_SKEW), scorer(domains, ZONE_MAX_SKEW));
+    let sum = |node: &&NodeInfo| {
+        let own = match node.has_hostname {
+            true => by_node(siblings.and_then(|counts| counts.get(node.name.as_str())).copied().unwrap_or(0)),
+            false => 0.0,
+        };
+        Some(own + node.zone.as_deref().and_then(|zone| zones.get(zone)).map_or(0.0, |count| by_zone(*count)))
+    };
+    feasible.iter().map(sum).collect()
+}
+
+/// The sums over a pod's preferred constraints; `None` for a node that lacks a topology key.
+fn preferred_sums(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<Option<f64>> {
+    let mut sums: Vec<Option<f64>> =
+        feasible.iter().map(|node| has_topology_keys(pod, node, false).then_some(0.0)).collect();
+    for constraint in pod.spread_constraints.iter().filter(|constraint| !constraint.required) {
+        let (key, counts) = (constraint.topology_key.as_str(), constraint.count(pod, cache));
+        let scored = feasible.iter().zip(&sums).filter(|(_, sum)| sum.is_some());
+        let domains: HashSet<_> = scored.map(|(node, _)| node.label(key)).collect();
+        let score = scorer(domains.len(), constraint.max_skew);
+        for (node, sum) in feasible.iter().zip(&mut sums) {
+            if let (Some(domain), Some(sum)) = (node.label(key), sum) {
+                *sum += score(counts.get(domain).copied().unwrap_or(0));
+            }
+        }
+    }
+    sums
 }
 
 /// The normalized scores of the feasible nodes: higher where a node's domains have fewer matching pods, and zero
 /// where it lacks a topology key.
 pub(crate) fn scores(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<i64> {
-    let mut sums: Vec<Option<f64>> =
-        feasible.iter().map(|node| has_topology_keys(pod, node, false).then_some(0.0)).collect();
-    for (key, max_skew, counts) in preferred(pod, cache) {
-        let scored = feasible.iter().zip(&sums).filter(|(_, sum)| sum.is_some());
-        let domains: HashSet<_> = scored.map(|(node, _)| node.label(key)).collect();
-        let weight = ((domains.len() + 2) as f64).ln();
-        for (node, sum) in feasible.iter().zip(&mut sums) {
-            if let (Some(domain), Some(sum)) = (node.label(key), sum) {
-                *sum += counts.get(domain).copied().unwrap_or(0) as f64 * weight + (max_skew - 1) as f64;
-            }
-        }
-    }
+    let sums = match pod.controller.as_deref().filter(|_| pod.spread_constraints.is_empty()) {
+        Some(controller) => default_sums(pod, controller, cache, feasible),
+        None => preferred_sums(pod, cache, feasible),
+    };
     let sums: Vec<Option<i64>> = sums.iter().map(|sum| sum.map(|sum| sum.round() as i64)).collect();
     let (min, max) = (sums.iter().flatten().min().unwrap_or(&0), sums.iter().flatten().max().unwrap_or(&0));
     let score = |sum: i64| (MAX_NODE_SCORE * (max + min - sum)).checked_div(*max).unwrap_or(MAX_NODE_SCORE);

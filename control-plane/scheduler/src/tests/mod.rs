@@ -360,3 +360,56 @@ fn many_pods_are_scheduled_in_a_large_cluster() {
     println!("1000 pods on 1000 nodes: {:?}", began.elapsed());
     assert_eq!(cache.nodes().map(|node| node.pods.len()).sum::<usize>(), 1000);
 }
+
+#[test]
+fn by_default_a_zone_counts_the_siblings_on_its_other_eligible_nodes() {
+    let controlled = |name: &str, spec: Value| {
+        let pod = Arc::into_inner(pod(name, "0", spec)).unwrap();
+        Arc::new(PodInfo { controller: Some("set".into()), ..pod })
+    };
+    let scores = |cache: &Cache, spec: Value| {
+        let nodes = ["a2", "b1"].map(|name| cache.node(name).unwrap());
+        crate::plugins::podtopologyspread::scores(&controlled("new", spec), cache, &nodes)
+    };
+    let mut cache = cluster();
+    cache.add_pod(controlled("first", json!({})), "a1");
+    // The sums are 6 + ln 4 and 6.
+    assert_eq!(scores(&cache, json!({})), [85, 100]);
+    assert_eq!(scores(&cache, node_name_is("NotIn", "a1")), [100, 100]);
+    add_node(&mut cache, "a1", "b", json!({}));
+    assert_eq!(scores(&cache, json!({})), [100, 85]);
+    cache.remove_node("a1");
+    assert_eq!(scores(&cache, json!({})), [100, 100]);
+    cache.remove_pod("first");
+    assert!(cache.controlled_by("set").is_none());
+}
+
+fn node_name_is(operator: &str, name: &str) -> Value {
+    let field = json!({ "key": "metadata.name", "operator": operator, "values": [name] });
+    let terms = json!({ "nodeSelectorTerms": [{ "matchFields": [field] }] });
+    json!({ "affinity": { "nodeAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": terms } } })
+}
+
+#[test]
+fn a_pod_that_names_its_node_needs_no_search_but_must_fit() {
+    let (mut cache, mut searched) = (cluster(), 0);
+    let node = schedule_from(&mut cache, &pod("p", "3", node_name_is("In", "b1")), &mut searched).unwrap();
+    assert_eq!((node.as_str(), searched), ("b1", 0));
+    assert_eq!(reasons(&mut cache, &pod("q", "3", node_name_is("In", "b1")))[0], "Insufficient cpu");
+    cache.remove_node("b1");
+    assert!(schedule(&mut cache, &pod("q", "0", node_name_is("In", "b1"))).is_err());
+}
+
+#[test]
+fn an_image_counts_once_for_each_node_that_has_it_now() {
+    let mut cache = cluster();
+    for (image, expected) in [("i:1", Some(0.25)), ("i:1", Some(0.25)), ("i:2", None)] {
+        let node = json!({ "metadata": { "name": "n" }, "status": { "images": [{ "names": [image] }] } });
+        cache.update_node(&cached(node)).unwrap();
+        assert_eq!(cache.image_spread("i:1"), expected);
+    }
+    ["a1", "a2", "a2"].iter().for_each(|name| cache.remove_node(name));
+    assert_eq!(cache.image_spread("i:2"), Some(0.5));
+    cache.remove_node("n");
+    assert_eq!(cache.image_spread("i:2"), None);
+}
