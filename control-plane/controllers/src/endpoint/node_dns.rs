@@ -61,7 +61,11 @@ impl EndpointSliceController {
 
     pub(super) fn watch_dns_nodes(&self) -> Watch<'_> {
         self.nodes.watch(|event| {
-            self.dns_services_if(event.old.as_ref().map(fields) != event.new.as_ref().map(fields))
+            // A node without an address is no backend.
+            let relevant = |node: &Option<Cached<Node>>| {
+                node.as_ref().map(fields).filter(|node| !items(&node.status.addresses).is_empty())
+            };
+            self.dns_services_if(relevant(&event.old) != relevant(&event.new))
         })
     }
 

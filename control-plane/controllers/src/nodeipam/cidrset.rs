@@ -48,6 +48,10 @@ struct CidrSet {
     node_mask_size: u8,
     /// Ranges of indexes in use: the last index, by the first index and the owner.
     used: BTreeMap<(u128, String), u128>,
+    /// The first indexes in `used`, by their owner.
+    owners: BTreeMap<String, Vec<u128>>,
+    /// No range in `used` ends further from its first index than this.
+    widest: u128,
     /// Where the next search starts, so that a released CIDR is reused last.
     next_candidate: u128,
 }
@@ -74,7 +78,7 @@ impl CidrSet {
 
     fn first_free(&self, start: u128) -> Option<u128> {
         let mut free = start;
-        for ((first, _), last) in &self.used {
+        for ((first, _), last) in self.used.range((start.saturating_sub(self.widest), String::new())..) {
             if *first > free {
                 break;
             }
@@ -85,9 +89,9 @@ impl CidrSet {
 
     /// Allocates a CIDR to a node, or returns the one that it was allocated before.
     fn allocate(&mut self, node: &str) -> Option<IpNet> {
-        let known = self.used.keys().find(|(_, owner)| owner == node).map(|(index, _)| *index);
+        let known = self.owners.get(node).and_then(|indexes| indexes.iter().min().copied());
         let index = known.or_else(|| self.first_free(self.next_candidate)).or_else(|| self.first_free(0))?;
-        self.used.insert((index, node.to_owned()), index);
+        self.insert(index, index, node);
         self.next_candidate = index + 1;
         self.cidr_at(index)
     }
@@ -97,7 +101,22 @@ impl CidrSet {
         let first = self.cluster.network().max(cidr.network());
         let last = self.cluster.broadcast().min(cidr.broadcast());
         if is_ipv4(self.cluster) == is_ipv4(cidr) && first <= last {
-            self.used.insert((self.index_of(first), owner.to_owned()), self.index_of(last));
+            self.insert(self.index_of(first), self.index_of(last), owner);
+        }
+    }
+
+    fn insert(&mut self, first: u128, last: u128, owner: &str) {
+        self.widest = self.widest.max(last - first);
+        if self.used.insert((first, owner.to_owned()), last).is_none() {
+            self.owners.entry(owner.to_owned()).or_default().push(first);
+        }
+    }
+
+    fn release(&mut self, owner: &str) {
+        if owner != RESERVED {
+            for first in self.owners.remove(owner).unwrap_or_default() {
+                self.used.remove(&(first, owner.to_owned()));
+            }
         }
     }
 }
@@ -144,7 +163,14 @@ impl ClusterCidrs {
             if sets.iter().any(|set| is_ipv4(set.cluster) == is_ipv4(cluster)) {
                 return Err(CidrError::DuplicateFamily(text.clone()));
             }
-            sets.push(CidrSet { cluster, node_mask_size, used: BTreeMap::new(), next_candidate: 0 });
+            sets.push(CidrSet {
+                cluster,
+                node_mask_size,
+                used: BTreeMap::new(),
+                owners: BTreeMap::new(),
+                widest: 0,
+                next_candidate: 0,
+            });
         }
         if sets.is_empty() { Err(CidrError::Empty) } else { Ok(ClusterCidrs(sets)) }
     }
@@ -189,13 +215,14 @@ impl ClusterCidrs {
 
     /// Releases a node's CIDRs.
     pub(super) fn release(&mut self, node: &str) {
-        self.retain(|owner| owner != node);
+        self.0.iter_mut().for_each(|set| set.release(node));
     }
 
     /// Releases the CIDRs of all nodes but these.
     pub(super) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         for set in &mut self.0 {
-            set.used.retain(|(_, owner), _| owner == RESERVED || keep(owner));
+            let gone: Vec<String> = set.owners.keys().filter(|owner| !keep(owner)).cloned().collect();
+            gone.iter().for_each(|owner| set.release(owner));
         }
     }
 }
@@ -232,6 +259,14 @@ mod tests {
         cidrs.allocate("a");
         cidrs.release("a");
         assert_eq!(cidrs.allocate("b").unwrap(), ["10.42.1.0/24"]);
+    }
+
+    #[test]
+    fn a_range_that_starts_before_the_next_candidate_is_skipped() {
+        let mut cidrs = cidrs(&["10.42.0.0/16"]).unwrap();
+        cidrs.allocate("a");
+        cidrs.occupy("wide", &["10.42.0.0/22".to_owned()]);
+        assert_eq!(cidrs.allocate("b").unwrap(), ["10.42.4.0/24"]);
     }
 
     #[test]
