@@ -3,6 +3,7 @@
 //! Upstream: `controller.RealPodControl` and `slowStartBatch`.
 
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::{ObjectReference, Pod, PodTemplateSpec};
@@ -16,7 +17,7 @@ use super::pod::PodSummary;
 /// Pods that one reconcile creates or deletes.
 pub(crate) const BURST_REPLICAS: usize = 500;
 /// Requests in flight for one owner, and the JSON of their pods.
-const MAX_BATCH: usize = 32;
+const MAX_BATCH: usize = 64;
 const MAX_BATCH_BYTES: usize = 512 << 10;
 
 /// How many pods of this size are written at a time.
@@ -27,6 +28,25 @@ pub(crate) fn max_batch(pod_bytes: usize) -> usize {
 /// Pods in the batches that they are deleted in.
 pub(crate) fn batches<'a, 'b>(pods: &'a [&'b PodSummary]) -> std::slice::Chunks<'a, &'b PodSummary> {
     pods.chunks(max_batch(pods.iter().map(|pod| pod.cached.json().len()).max().unwrap_or(0)))
+}
+
+/// Runs the requests `0..count`: one at first, and one more at a time for each success, up to `limit`. After a
+/// failure none starts, and those in flight are awaited.
+async fn slow_start<F>(count: usize, limit: usize, request: impl Fn(usize) -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<(), Error>>,
+{
+    let (mut running, mut started, mut window) = (FuturesUnordered::new(), 0, 1);
+    let mut result: Result<(), Error> = Ok(());
+    loop {
+        while result.is_ok() && started < count && running.len() < window {
+            running.push(request(started));
+            started += 1;
+        }
+        let Some(ended) = running.next().await else { return result };
+        result = result.and(ended);
+        window = limit.min(window + 1);
+    }
 }
 
 /// A pod from a template, controlled by `owner`, with the `generateName` of its name and a dash.
@@ -56,34 +76,31 @@ impl<'a> PodControl<'a> {
         PodControl { context, pods, owner: owner.versioned_reference() }
     }
 
-    /// Creates the pods `0..count` in batches that double from one, and stops after a batch with a failure.
+    /// Creates the pods `0..count` with [`slow_start`].
     pub(crate) async fn create(
         &self,
         count: usize,
         pod: &(dyn Fn(usize) -> Pod + Sync),
     ) -> Result<(), Error> {
-        let (mut created, mut batch) = (0, 1);
-        let allowance = Allowance::new(self.pods, self.namespace());
-        while created < count {
-            let size = batch.min(count - created);
-            let bodies: Vec<Vec<u8>> = (created..created + size).map(|index| pod(index).encode()).collect();
-            let limit = max_batch(bodies[0].len());
-            let results = join_all(bodies.into_iter().map(|body| self.create_one(body, &allowance))).await;
-            match results.into_iter().rev().find_map(Result::err) {
-                // The owner goes with its namespace.
-                Some(error) if error.is_namespace_terminating() => return Ok(()),
-                Some(error) => {
-                    self.context.recorder().warning(
-                        &self.owner,
-                        "FailedCreate",
-                        format!("Error creating: {error}"),
-                    );
-                    return Err(error);
-                }
-                None => (created, batch) = (created + size, (batch * 2).min(limit)),
-            }
+        if count == 0 {
+            return Ok(());
         }
-        Ok(())
+        let allowance = &Allowance::new(self.pods, self.namespace());
+        let limit = max_batch(pod(0).encode().len());
+        let create = move |index: usize| self.create_one(pod(index).encode(), allowance);
+        let result = slow_start(count, limit, create).await;
+        match result {
+            // The owner goes with its namespace.
+            Err(error) if !error.is_namespace_terminating() => {
+                self.context.recorder().warning(
+                    &self.owner,
+                    "FailedCreate",
+                    format!("Error creating: {error}"),
+                );
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn namespace(&self) -> &str {
@@ -131,5 +148,31 @@ impl<'a> PodControl<'a> {
             Err(error) => recorder.warning(&self.owner, "FailedDelete", format!("Error deleting: {error}")),
         }
         deleted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_start_grows_to_its_limit_and_abandons_no_request() {
+        for (quota, attempts, most) in [(0, 1, 1), (1, 3, 2), (20, 28, 8), (100, 100, 8)] {
+            let counters = [0_usize; 3].map(Cell::new);
+            let [started, ended, peak] = &counters;
+            let request = move |index: usize| async move {
+                started.set(started.get() + 1);
+                peak.set(peak.get().max(started.get() - ended.get()));
+                // They end in the order in which they start.
+                tokio::time::sleep(Duration::from_secs(1 + index as u64)).await;
+                ended.set(ended.get() + 1);
+                if index < quota { Ok(()) } else { Err(Error::bad_request("over the quota")) }
+            };
+            assert_eq!(slow_start(100, 8, request).await.is_ok(), quota == 100);
+            assert_eq!([started.get(), ended.get(), peak.get()], [attempts, attempts, most]);
+        }
     }
 }
