@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use skiff_testbed::measure::cpu_seconds;
-use skiff_testbed::{Cluster, Lab, Options};
+use skiff_testbed::{Cluster, Lab, Options, eventually};
 
 use crate::database::Database;
 
@@ -43,15 +43,20 @@ fn measure(flags: &Flags, nodes: u16) -> bool {
     let lab = Lab::start();
     let database = flags.postgres.then(|| Database::start(&lab));
     let endpoint = database.as_ref().map(Database::endpoint);
+    // The defaults have pod CIDRs for 256 nodes, and little room beyond three versions of 150,000 pods.
+    let mut server_args = vec!["--cluster-cidr=10.128.0.0/10"];
+    server_args.extend((!flags.postgres).then_some("--etcd-arg=quota-backend-bytes=8589934592"));
     let options = Options {
         servers: flags.servers,
         agentless_servers: true,
-        // The default has pod CIDRs for 256 nodes.
-        server_args: &["--cluster-cidr=10.128.0.0/10"],
+        server_args: &server_args,
         datastore_endpoint: endpoint.as_deref(),
         ..Options::default()
     };
     let cluster = Cluster::start_in(lab, &flags.skiff, options);
+    for server in &cluster.servers {
+        eventually("every server is ready", || cluster.api.raw_at(server, "/readyz"));
+    }
     let urls: Vec<String> =
         cluster.servers.iter().map(|server| format!("https://{}:6443", server.host.address())).collect();
     let (urls, pods) = (urls.join(","), u32::from(nodes) * PODS_PER_NODE);
