@@ -56,10 +56,26 @@ malloc="$into/malloc-$(sha256sum <"$ROOT/scripts/static-malloc.c" | cut -c1-12).
 "${SKIFF_CXX:-g++}" -x c -O2 -fPIC -funwind-tables -c "$ROOT/scripts/static-malloc.c" -o "$malloc"
 link+=(-C "link-arg=$malloc" -C "link-arg=-Wl$(readelf -sW "$malloc" | sed -n 's/.* __wrap_/,--wrap=/p' | tr -d '\n')")
 
+# The functions that a server runs go next to each other, so that the rest is never read into memory.
+unset ORDER_FILE
+if [ -n "${SKIFF_FUNCTION_ORDER:-}" ]; then
+    [ -e "$lld/ld.lld" ] || die "SKIFF_FUNCTION_ORDER needs the LLD of rustup's toolchain"
+    order="$into/order-$(sha256sum <"$SKIFF_FUNCTION_ORDER" | cut -c1-12).txt"
+    [ -f "$order" ] || cp "$SKIFF_FUNCTION_ORDER" "$order"
+    link+=(-C "link-arg=-Wl,--symbol-ordering-file=$order,--no-warn-symbol-ordering")
+elif [ -z "${SKIFF_CXX:-}" ] && [ "$(uname -m)" = x86_64 ] && [ -e "$lld/ld.lld" ]; then
+    export ORDER_FILE="$into/functions-$profile.txt"
+    ! command -v python3 >/dev/null || link+=(-C "linker=$ROOT/scripts/order-functions.py")
+fi
+
 # The flags are for the binary alone: all crates below it are those of `make build`, or of `make pgo`.
 cd "$ROOT"
 cargo rustc --profile "$profile" --bin skiff "${target[@]}" "$@" -- \
     -C target-feature=+crt-static -L native="$into/libraries" "${link[@]}"
+if [ -n "${ORDER_FILE:-}" ] && [ ! -s "$ORDER_FILE" ]; then
+    say "warning: the functions are not ordered, so the binary takes more memory." \
+        "Ordering needs python3, ip, ptrace and user namespaces; see ${ORDER_FILE%.txt}.log"
+fi
 
 "${SKIFF_STRIP:-strip}" -o "$into/skiff.new" "$CARGO_TARGET_DIR/${SKIFF_TARGET:-}/$profile/skiff"
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
