@@ -20,12 +20,16 @@ pub(crate) struct CacheSizes {
 impl CacheSizes {
     /// For the embedded datastore of `skiff server`, on a machine with this much memory. Its clients are API
     /// servers, whose watch caches hold the objects and their recent events already. Below 2 GiB the caches shrink
-    /// with the machine, down to a quarter.
+    /// with the machine.
     pub(crate) fn embedded(memory_bytes: u64) -> CacheSizes {
         let unit = (memory_bytes >> 9).clamp(1 << 20, 4 << 20) as usize;
-        // Any load fills the memtables, while the block cache fills only as the database grows.
-        let memtables = (8 * unit).min(16 << 20);
-        CacheSizes { memtables, block_cache: 4 * unit, raft_log: unit, watch_history: unit }
+        CacheSizes {
+            memtables: (8 * unit).min(16 << 20),
+            // A miss in these two is usually served by the kernel's page cache.
+            block_cache: (4 * unit).min(8 << 20),
+            raft_log: unit.min(2 << 20),
+            watch_history: unit,
+        }
     }
 }
 
@@ -51,6 +55,6 @@ mod tests {
             let sizes = CacheSizes::embedded(memory_bytes);
             (sizes.memtables + sizes.block_cache + sizes.raft_log + sizes.watch_history) >> 20
         };
-        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 40, 40]);
+        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 30, 30]);
     }
 }
