@@ -160,7 +160,7 @@ pub(crate) async fn commit(
     let mvcc = core.mvcc.clone();
     let outcomes = blocking(move || mvcc.commit(prepared)).await.inspect_err(|_| replica.broken = true)?;
     core.tail.note(index, writer);
-    replica.applied(core, &outcomes);
+    replica.caught_up(core, &outcomes);
     Ok(())
 }
 

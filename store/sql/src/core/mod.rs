@@ -38,7 +38,7 @@ mod takeover;
 mod writer;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use skiff_store::auth::SimpleTokens;
@@ -87,6 +87,8 @@ pub(crate) struct Core {
     pub(crate) tail: tail::Tail,
     /// Index of the last applied entry.
     pub(crate) applied: watch::Sender<u64>,
+    /// How often the replica has applied what another server or a kine wrote.
+    pub(crate) catch_ups: AtomicU64,
     pub(crate) jobs: tokio::sync::mpsc::Sender<Job>,
     pub(crate) reads: Reads,
     pub(crate) keep_alives: KeepAlives,

@@ -1,7 +1,7 @@
 //! Putting the parts of a store together.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use skiff_store::auth::SimpleTokens;
 use skiff_store::clock::Clock;
@@ -74,6 +74,7 @@ pub(crate) async fn open(
         db_clock: DbClock::default(),
         tail,
         applied: watch::Sender::new(mvcc.applied_index()),
+        catch_ups: AtomicU64::new(0),
         replica: tokio::sync::Mutex::new(Replica { engines, broken: false, hold }),
         db_size: AtomicI64::new(0),
         compacted: watch::Sender::new(0),

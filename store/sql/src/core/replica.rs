@@ -184,7 +184,7 @@ impl Replica {
                 if let Some(writer) = writers.pop() {
                     core.tail.note(core.mvcc.applied_index(), writer);
                 }
-                self.applied(core, &outcomes);
+                self.caught_up(core, &outcomes);
                 Ok(())
             }
             Err(error) => {
@@ -192,6 +192,12 @@ impl Replica {
                 Err(error)
             }
         }
+    }
+
+    /// As [`Replica::applied`], for what another server or a kine wrote.
+    pub(crate) fn caught_up(&mut self, core: &Core, outcomes: &[EntryOutcome]) {
+        core.catch_ups.fetch_add(1, Ordering::Relaxed);
+        self.applied(core, outcomes);
     }
 
     /// Notes what was applied.

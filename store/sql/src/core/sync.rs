@@ -2,13 +2,13 @@
 //! database has them, by polling elsewhere.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Core, schema};
 use crate::db::Listener;
 
-/// Between looks while something happens, while nothing does, and where
-/// notifications come.
+/// Poll intervals: while others write, while they do not, and where notifications come.
 const BUSY: Duration = Duration::from_millis(3);
 const IDLE: Duration = Duration::from_millis(60);
 const NOTIFIED: Duration = Duration::from_secs(1);
@@ -45,14 +45,15 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         }
         head_read_at = tokio::time::Instant::now();
-        let before = core.mvcc.applied_index();
+        // Not the applied index: this server's own commits raise it too, and need no polling.
+        let before = core.catch_ups.load(Ordering::Relaxed);
         if core.reads.barrier(&core).await.is_err() {
             if !core.sleep(IDLE).await {
                 return;
             }
             continue;
         }
-        let news = core.mvcc.applied_index() > before;
+        let news = core.catch_ups.load(Ordering::Relaxed) > before;
         if news && !notified && listener.is_some() {
             deaf = true;
         }

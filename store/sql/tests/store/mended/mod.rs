@@ -10,6 +10,7 @@ mod hooks;
 mod leases;
 mod loaders;
 mod optimistic;
+mod polling;
 mod resurrection;
 mod sessions;
 mod takeover;
