@@ -12,9 +12,9 @@ use crate::util::parse::{count, non_empty};
 use crate::util::{Exit, output};
 
 const COMMAND: &str = "skiff bench compare";
-/// kine's default datastore, in each server's own directory.
-const SQLITE: &str =
-    "sqlite://{dir}/state.db?_journal=WAL&cache=shared&_busy_timeout=30000&_txlock=immediate";
+/// kine's default datastore, in each server's own directory. Without `_synchronous`, each keeps its own default.
+const SQLITE: &str = "sqlite://{dir}/state.db?_journal=WAL&cache=shared&_busy_timeout=30000\
+    &_txlock=immediate&_stmt_cache_size=20";
 
 const USAGE: &str = "\
 skiff bench compare [flags]                               Against the etcd on PATH.
