@@ -61,6 +61,8 @@ impl RocksOptions {
         options.set_paranoid_checks(true);
         options.set_atomic_flush(true);
         options.set_max_open_files(self.max_open_files);
+        // The default starts 15 threads for each column family at every open, even if it has no table.
+        options.set_max_file_opening_threads(1);
         options.set_max_background_jobs(self.background_jobs);
         // No stalls at this bound: a disk that cannot take a flush must give an
         // error, not a hang. Writes wait where a column family has
