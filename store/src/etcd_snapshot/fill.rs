@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use prost::Message;
 
 use super::read::{compare, damaged, decode, revision};
@@ -12,7 +11,7 @@ use super::{Checksum, EtcdSnapshot, bucket, entry, io_failed};
 use crate::aside;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::mvcc::Filler;
+use crate::mvcc::{Filler, StoredPair};
 use crate::pb::authpb;
 use crate::pb::etcdserverpb::AlarmMember;
 use crate::pb::mvccpb::KeyValue;
@@ -137,8 +136,12 @@ impl EtcdSnapshot {
                 return Err(damaged(format_args!("revision {}.{} is out of order", at.main, at.sub)));
             }
             told.last = Some(at);
-            let kv: KeyValue = decode(value.clone(), "a key version")?;
-            let empty = kv.key.is_empty() && (deleted || kv == KeyValue::default());
+            let decoded = || decode::<KeyValue>(value.clone(), "a key version");
+            let Some(kv) = StoredPair::decode(&value) else {
+                // The full decoder names the cause.
+                return decoded().and(Err(damaged("a key version is not a key-value")));
+            };
+            let empty = kv.key.is_empty() && (deleted || kv == StoredPair::default());
             if at.main > until || empty {
                 // Too new; or only there so that etcd knows the revision, as ours and those that
                 // `etcdutl snapshot restore --bump-revision` leaves.
@@ -149,7 +152,7 @@ impl EtcdSnapshot {
                     "revision {}.{} contains a change to key {:?} with mod revision {}",
                     at.main,
                     at.sub,
-                    String::from_utf8_lossy(&kv.key),
+                    String::from_utf8_lossy(kv.key),
                     kv.mod_revision
                 )));
             }
@@ -157,13 +160,13 @@ impl EtcdSnapshot {
                 told.newest_hole = at.main - 1;
             }
             told.newest = at.main;
-            let pair = match deleted {
-                true => Bytes::new(),
+            let mut add = |pair: &[u8]| filler.encoded(kv.key, (at.main, at.sub), pair);
+            match deleted {
+                true => add(&[]),
                 // As every etcd writes it: it can be kept as it is.
-                false if value.len() == kv.encoded_len() => value,
-                false => kv.encode_to_vec().into(),
-            };
-            filler.encoded(&kv.key, (at.main, at.sub), &pair)
+                false if value.len() == kv.encoded_len() => add(&value[..]),
+                false => add(&decoded()?.encode_to_vec()[..]),
+            }
         })
     }
 

@@ -99,8 +99,12 @@ pub(super) fn rows(
     let mut key = Vec::new();
     // What is older than the version found last cannot be read any more.
     let mut settled = false;
-    while cursor.valid() && export.range.holds_row(cursor.key()) {
-        let (encoded_key, at, sub) = keys::split_whole(cursor.key())?;
+    while cursor.valid() {
+        let row = cursor.key();
+        if !export.range.holds_row(row) {
+            break;
+        }
+        let (encoded_key, at, sub) = keys::split_whole(row)?;
         if encoded_key != key {
             key.clear();
             key.extend_from_slice(encoded_key);

@@ -79,6 +79,7 @@ pub use export_view::ExportView as Chronicle;
 pub use fill::Filler;
 use format::check_format;
 pub use format::{FORMAT, stored_format};
+pub(crate) use pair::StoredPair;
 pub use prepared::{Change, Prepared, SmallRow};
 pub use range::KeyRange;
 pub use rebase::{Rebase, rebase};

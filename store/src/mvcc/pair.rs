@@ -1,7 +1,7 @@
 //! Stored pairs, read where they lie.
 
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encoded_len_varint, skip_field};
 
 use crate::error::{Error, Result};
 use crate::mvcc::state::Meta;
@@ -14,6 +14,7 @@ pub(crate) struct StoredPair<'a> {
     pub(crate) create_revision: i64,
     pub(crate) mod_revision: i64,
     pub(crate) version: i64,
+    value_len: usize,
     pub(crate) lease: i64,
 }
 
@@ -31,7 +32,8 @@ impl<'a> StoredPair<'a> {
         Self::decode(value).map(Some).ok_or_else(damaged)
     }
 
-    fn decode(mut rest: &'a [u8]) -> Option<Self> {
+    /// Reads a message; `None` where [`KeyValue::decode`] fails.
+    pub(crate) fn decode(mut rest: &'a [u8]) -> Option<Self> {
         let mut pair = Self::default();
         while !rest.is_empty() {
             let (tag, wire_type) = decode_key(&mut rest).ok()?;
@@ -40,8 +42,9 @@ impl<'a> StoredPair<'a> {
                     let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
                     let (bytes, after) = rest.split_at_checked(len)?;
                     rest = after;
-                    if tag == 1 {
-                        pair.key = bytes;
+                    match tag {
+                        1 => pair.key = bytes,
+                        _ => pair.value_len = len,
                     }
                     continue;
                 }
@@ -58,6 +61,15 @@ impl<'a> StoredPair<'a> {
             *number = decode_varint(&mut rest).ok()? as i64;
         }
         Some(pair)
+    }
+
+    /// As [`KeyValue::encoded_len`]: without unknown, repeated and zero fields.
+    pub(crate) fn encoded_len(&self) -> usize {
+        let field = |number: u64| if number == 0 { 0 } else { 1 + encoded_len_varint(number) };
+        let numbers =
+            [self.create_revision, self.mod_revision, self.version, self.lease].map(|n| field(n as u64));
+        let bytes = [self.key.len(), self.value_len].map(|len| field(len as u64) + len);
+        numbers.into_iter().chain(bytes).sum()
     }
 
     /// What the index knows of it: `size` is that of the message.
@@ -106,6 +118,7 @@ mod tests {
             }
             let expected = KeyValue::decode(&message[..]).ok();
             let found = StoredPair::decode(&message);
+            prop_assert_eq!(found.as_ref().map(StoredPair::encoded_len), expected.as_ref().map(Message::encoded_len));
             let found = found.map(|p| (p.key, p.create_revision, p.mod_revision, p.version, p.lease));
             let expected = expected.as_ref().map(|p| (&p.key[..], p.create_revision, p.mod_revision, p.version, p.lease));
             prop_assert_eq!(found, expected);

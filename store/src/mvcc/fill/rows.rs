@@ -6,6 +6,8 @@ pub(super) struct Rows {
     data: Vec<u8>,
     /// Where each key begins, where it ends, and where its value does.
     places: Vec<(usize, usize, usize)>,
+    /// No row was added since the last sort.
+    in_order: bool,
 }
 
 impl Rows {
@@ -19,6 +21,7 @@ impl Rows {
         let start = self.data.len();
         let key_end = put(&mut self.data);
         self.places.push((start, key_end, self.data.len()));
+        self.in_order = false;
     }
 
     /// Forgets all rows, and keeps their memory.
@@ -32,8 +35,11 @@ impl Rows {
         self.data.len()
     }
 
-    /// Sorts by key, which takes one pass if they are sorted already.
+    /// Sorts by key.
     pub(super) fn sort(&mut self) {
+        if std::mem::replace(&mut self.in_order, true) {
+            return;
+        }
         let data = &self.data;
         self.places.sort_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
     }
@@ -65,6 +71,9 @@ mod tests {
                 out.extend_from_slice(value.as_bytes());
                 end
             });
+            if key == "c" {
+                rows.sort();
+            }
         }
         let expected: [(&[u8], &[u8]); 4] = [(b"a", b"2"), (b"ab", b""), (b"b", b"5"), (b"c", b"3")];
         assert_eq!(rows.sorted().collect::<Vec<_>>(), expected);
