@@ -146,11 +146,15 @@ mod tests {
             ("status", Some(json!({"status": {"phase": "Running", "podIP": "10.0.0.1"}}))),
         ] {
             let target = target.clone().with_subresource(subresource);
+            let form = crate::engine::ResponseForm::Object;
             let response = match patch {
-                None => {
-                    engine.create_persisted(&ctx, &target.resource, "default", pod.clone()).await.unwrap()
+                None => engine
+                    .create_persisted(&ctx, &target.resource, "default", pod.clone(), form)
+                    .await
+                    .unwrap(),
+                Some(patch) => {
+                    engine.update_persisted(&ctx, &target, &Change::Merge(patch), form).await.unwrap().0
                 }
-                Some(patch) => engine.update_persisted(&ctx, &target, &Change::Merge(patch)).await.unwrap().0,
             };
             let kv = engine.storage.get("pods", "default/p", false).await.unwrap().unwrap();
             let (shared, decoded) =
