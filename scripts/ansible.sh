@@ -24,7 +24,7 @@ export PATH="$venv/bin:$PATH" PYTHONDONTWRITEBYTECODE=1
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 MYPYPATH=tests/systemd:tests/packaging mypy --strict --follow-imports=silent --cache-dir="$venv/mypy-cache" \
-    deploy/ansible/plugins/filter/*.py tests/ansible/*.py tests/systemd/*.py
+    deploy/ansible/plugins/filter/*.py tests/ansible/*.py tests/systemd/*.py scripts/{openapi-enums,order-functions}.py
 shellcheck -x deploy/ansible/roles/*/files/*.sh tests/systemd/*.sh
 # A copy, laid out as an installed collection: ansible-lint writes into its project.
 collection="$scratch/ansible_collections/skiff/orchestration"

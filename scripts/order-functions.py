@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
@@ -42,13 +43,13 @@ ptrace = ctypes.CDLL(None).ptrace
 ptrace.argtypes, ptrace.restype = [ctypes.c_long] * 4, ctypes.c_long
 
 
-def read_functions(binary):
+def read_functions(binary: str) -> dict[int, str]:
     """A name for the address of each function."""
     rows = map(str.split, subprocess.check_output(["readelf", "-sW", binary], text=True).splitlines())
     return {int(row[1], 16): row[7] for row in rows if len(row) == 8 and row[3] == "FUNC" and row[6].isdigit()}
 
 
-def trace(command, functions, workload):
+def trace(command: list[str], functions: dict[int, str], workload: Callable[[], None]) -> list[str]:
     """Runs `command` until `workload` returns. Returns the functions in the order of their first calls."""
     pid = os.fork()
     if pid == 0:
@@ -93,7 +94,8 @@ def trace(command, functions, workload):
     return called
 
 
-def wait_until_ready(data):
+def wait_until_ready(data: Path) -> None:
+    problem: object = None
     deadline = time.monotonic() + STEP_TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         time.sleep(0.5)
@@ -111,18 +113,18 @@ def wait_until_ready(data):
     raise TimeoutError(f"the server is not ready: {problem}")
 
 
-def print_order(binary):
+def print_order(binary: str) -> None:
     """What an idle server calls comes first, then what requests and a restart add."""
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     functions = read_functions(binary)
     with tempfile.TemporaryDirectory() as directory:
         data, config = Path(directory, "data"), Path(directory, "config.yaml")
         config.touch()
-        kubeconfig = Path(directory, "kubeconfig")
-        server = [binary, "server", "--config", config, "--data-dir", data, "--write-kubeconfig", kubeconfig]
+        kubeconfig = f"{directory}/kubeconfig"
+        server = [binary, "server", f"--config={config}", f"--data-dir={data}", f"--write-kubeconfig={kubeconfig}"]
         server += ["--disable-agent", "--node-name", "server", "--node-ip", "127.0.0.1"]
 
-        def serve(idle_seconds, *flags):
+        def serve(idle_seconds: int, *flags: str) -> None:
             wait_until_ready(data)
             time.sleep(idle_seconds)
             bench = [binary, "bench", "cluster", "--kubeconfig", kubeconfig, *LOAD, *flags]
@@ -133,7 +135,7 @@ def print_order(binary):
     print(*dict.fromkeys(called), sep="\n")
 
 
-def link(arguments):
+def link(arguments: list[str]) -> int:
     """If tracing fails, the first link stays and ORDER_FILE is absent. rustc hides a linker's output, hence the log."""
     order = Path(os.environ["ORDER_FILE"])
     order.unlink(missing_ok=True)
