@@ -261,11 +261,11 @@ async fn cleanup_deletes_the_keys_of_every_workload_and_no_others() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    stderr(&["create", "--prefix=bench/keys/theirs/"]);
     stderr(&["nodes", "--nodes=1", "--rate=100"]);
     for workload in ["get", "update"] {
         assert!(stderr(&[workload]).contains("stay in the store"));
     }
+    stderr(&["create", "--prefix=bench/keys/theirs/"]);
     let said = stderr(&["create", "--cleanup"]);
     assert!(said.ends_with("left 5\n"), "{said}");
     assert_eq!((keys(&member, "bench/").await, keys(&member, "bench/keys/theirs/").await), (5, 5));
