@@ -48,7 +48,7 @@ async fn write(
     let mut round: i64 = 0;
     while !stop.load(Ordering::Relaxed) {
         round += 1;
-        for _ in 0..reads {
+        for _ in 0..reads * (1 + round as usize / 100) {
             client.range(range(b"a", b"")).await.expect("a read");
         }
         let id = 1000 * (number as i64 + 1) + round % 7;
@@ -129,8 +129,8 @@ async fn moved(source: &mut Place, to: Kind, compacted: i64) {
     let from = source.kind;
     let client = source.client().await;
     let stop = Arc::new(AtomicBool::new(false));
-    // A running etcd is written to one revision at a time: it keeps up with one
-    // writer that also reads.
+    // A running etcd is written to one revision at a time: it catches up with one
+    // writer that reads ever more between its writes, however the machine shares its CPUs.
     let (writers, reads) = if matches!(to, Kind::Etcd | Kind::SkiffEtcd) { (1, 6) } else { (4, 0) };
     let writers: Vec<_> =
         (0..writers).map(|n| tokio::spawn(write(client.clone(), n, reads, stop.clone()))).collect();
