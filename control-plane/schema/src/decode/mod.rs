@@ -64,7 +64,7 @@ impl From<YamlError> for DecodeError {
 }
 
 impl Document {
-    /// Parses a body, within the [`limits`].
+    /// Parses a body, within the [`limits`](skiff_apimachinery::limits).
     pub fn parse(body: &[u8], syntax: Syntax) -> Result<Self, DecodeError> {
         match syntax {
             Syntax::Json => match parse_json(body) {
