@@ -51,15 +51,38 @@ for name in stdc++ c m dl pthread rt util atomic; do
     ln -sf "$path" "$into/libraries/lib$name.a"
 done
 
+# Cargo links again only when an argument changes, so the object is named after its source.
+malloc="$into/malloc-$(sha256sum <"$ROOT/scripts/static-malloc.c" | cut -c1-12).o"
+"${SKIFF_CXX:-g++}" -x c -O2 -fPIC -funwind-tables -c "$ROOT/scripts/static-malloc.c" -o "$malloc"
+link+=(-C "link-arg=$malloc" -C "link-arg=-Wl$(readelf -sW "$malloc" | sed -n 's/.* __wrap_/,--wrap=/p' | tr -d '\n')")
+
+# The functions that a server runs go next to each other, so that the rest is never read into memory.
+unset ORDER_FILE
+if [ -n "${SKIFF_FUNCTION_ORDER:-}" ]; then
+    [ -e "$lld/ld.lld" ] || die "SKIFF_FUNCTION_ORDER needs the LLD of rustup's toolchain"
+    order="$into/order-$(sha256sum <"$SKIFF_FUNCTION_ORDER" | cut -c1-12).txt"
+    [ -f "$order" ] || cp "$SKIFF_FUNCTION_ORDER" "$order"
+    link+=(-C "link-arg=-Wl,--symbol-ordering-file=$order,--no-warn-symbol-ordering")
+elif [ -z "${SKIFF_CXX:-}" ] && [ "$(uname -m)" = x86_64 ] && [ -e "$lld/ld.lld" ]; then
+    export ORDER_FILE="$into/functions-$profile.txt"
+    ! command -v python3 >/dev/null || link+=(-C "linker=$ROOT/scripts/order-functions.py")
+fi
+
 # The flags are for the binary alone: all crates below it are those of `make build`, or of `make pgo`.
 cd "$ROOT"
 cargo rustc --profile "$profile" --bin skiff "${target[@]}" "$@" -- \
     -C target-feature=+crt-static -L native="$into/libraries" "${link[@]}"
+if [ -n "${ORDER_FILE:-}" ] && [ ! -s "$ORDER_FILE" ]; then
+    say "warning: the functions are not ordered, so the binary takes more memory." \
+        "Ordering needs python3, ip, ptrace and user namespaces; see ${ORDER_FILE%.txt}.log"
+fi
 
 "${SKIFF_STRIP:-strip}" -o "$into/skiff.new" "$CARGO_TARGET_DIR/${SKIFF_TARGET:-}/$profile/skiff"
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
     die "the binary is still dynamically linked to these libraries"
 fi
+# A mistake in static-malloc.c shows before main.
+[ -n "${SKIFF_CXX:-}" ] || "$into/skiff.new" --version >/dev/null || die "the binary does not start"
 mv "$into/skiff.new" "$into/skiff"
 (cd "$into" && sha256sum skiff >skiff.sha256)
 say "$into/skiff: $(($(stat -c %s "$into/skiff") / 1000000)) MB"

@@ -13,17 +13,23 @@ pub(crate) struct CacheSizes {
     pub(crate) block_cache: usize,
     /// The newest entries of the Raft log, for followers that lag.
     pub(crate) raft_log: usize,
-    /// The newest events, for watchers that lag or start in the past.
+    /// The newest events, for watchers that lag or start in the past. The row cache takes half as much.
     pub(crate) watch_history: usize,
 }
 
 impl CacheSizes {
     /// For the embedded datastore of `skiff server`, on a machine with this much memory. Its clients are API
     /// servers, whose watch caches hold the objects and their recent events already. Below 2 GiB the caches shrink
-    /// with the machine, down to a quarter.
+    /// with the machine.
     pub(crate) fn embedded(memory_bytes: u64) -> CacheSizes {
         let unit = (memory_bytes >> 9).clamp(1 << 20, 4 << 20) as usize;
-        CacheSizes { memtables: 8 * unit, block_cache: 4 * unit, raft_log: unit, watch_history: unit }
+        CacheSizes {
+            memtables: (8 * unit).min(16 << 20),
+            // A miss in these two is usually served by the kernel's page cache.
+            block_cache: (4 * unit).min(8 << 20),
+            raft_log: unit.min(2 << 20),
+            watch_history: unit,
+        }
     }
 }
 
@@ -49,6 +55,6 @@ mod tests {
             let sizes = CacheSizes::embedded(memory_bytes);
             (sizes.memtables + sizes.block_cache + sizes.raft_log + sizes.watch_history) >> 20
         };
-        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 56, 56]);
+        assert_eq!([0, 512 << 20, 1 << 30, 2 << 30, u64::MAX].map(total_mib), [14, 14, 28, 30, 30]);
     }
 }

@@ -6,6 +6,7 @@ use skiff_raft::node::NodeConfig;
 use skiff_raft::offline::Restored;
 use skiff_store_tools::etcdutl::{CreateError, create_data_dir};
 
+use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::Config;
 use crate::etcd::node_config;
@@ -39,7 +40,7 @@ impl MemberArgs {
         ];
         let flags = flags.iter().filter(|(_, text)| !text.is_empty());
         let flags: Vec<String> = flags.map(|(name, text)| format!("--{name}={text}")).collect();
-        match Settings::parse(flags, []).map_err(|error| error.to_string())? {
+        match Settings::parse(&ETCD, flags, []).map_err(|error| error.to_string())? {
             Request::Run(settings) => Ok(node_config(&Config::from_settings(&settings)?)),
             _ => Err("invalid member flags".to_owned()),
         }
@@ -47,7 +48,7 @@ impl MemberArgs {
 }
 
 /// [`CreateError`], with the directory's error as a message.
-pub(crate) enum Unmade {
+pub(crate) enum RestoreError {
     Contents(skiff_store::Error),
     Place(String),
 }
@@ -57,9 +58,9 @@ pub(crate) fn make(
     config: &Config,
     bump_revision: Option<i64>,
     unpack: impl FnOnce(&Path) -> skiff_store::Result<()>,
-) -> Result<Restored, Unmade> {
+) -> Result<Restored, RestoreError> {
     create_data_dir(&node_config(config), bump_revision, unpack).map_err(|error| match error {
-        CreateError::Contents(error) => Unmade::Contents(error),
-        CreateError::Directory(error) => Unmade::Place(error.to_string()),
+        CreateError::Contents(error) => RestoreError::Contents(error),
+        CreateError::Directory(error) => RestoreError::Place(error.to_string()),
     })
 }

@@ -23,6 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_files::blocking;
 use skiff_kube::Client;
 use skiff_kube::api::storage::v1::CSIDriver;
 use skiff_kube::core::{CSIVolumeSource, Node, PersistentVolume, Pod};
@@ -30,11 +31,11 @@ use skiff_kube::events::Recorder;
 use skiff_kube::object_cache::ObjectCache;
 use tokio::sync::{Notify, watch};
 
-pub use client::channel as plugin_channel;
 pub use error::Error;
 pub use mount::Mount;
 pub use mount_table::supports_selinux_relabel;
 pub use plugin_manager::{PluginHandler, PluginInfo};
+pub use skiff_cri::channel as plugin_channel;
 
 /// The messages of `csi.v1` and `pluginregistration`.
 #[allow(clippy::all, unreachable_pub, dead_code)]
@@ -178,15 +179,6 @@ impl Csi {
     /// The last measurements of a pod's CSI volumes. Does no I/O.
     pub fn stats(&self, pod_uid: &str) -> Vec<VolumeStats> {
         self.0.state.borrow().mounts_of(pod_uid).filter_map(|mount| mount.stats.lock().clone()).collect()
-    }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and is about to drop the caller.
-        Err(_) => std::future::pending().await,
     }
 }
 

@@ -18,23 +18,20 @@ use skiff_kube::object_cache::ObjectCache;
 use skiff_kube::recovery::supervise;
 use skiff_kube::{Api, Client, ObjectKey, Selector};
 use skiff_kubelet_server::Host;
+use skiff_tracing::Tracer;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
+use crate::adoption::check_root;
 use crate::context::{Context, node_reference};
-use crate::images::Images;
 use crate::job::blocking;
 use crate::metrics::Metrics;
-use crate::node::Machine;
-use crate::pods::Pods;
+use crate::state::{Images, Machine, Pods};
 use crate::userns::UserNamespaces;
 use crate::{Config, KubeletError, NetworkHook, eviction, host, logs, node, pods, runtime, shutdown};
 
-/// A file that upstream's kubelet always keeps in its root folder, and this one never.
-pub(crate) const UPSTREAM_STATE: &str = "cpu_manager_state";
-
-/// A file by which the scripts of `install.sh` know a root folder as Skiff's.
+/// A file by which the scripts of `install.sh` know a root directory as Skiff's.
 const MARK: &str = "skiff-kubelet";
 
 /// The kubelet of one node.
@@ -117,13 +114,21 @@ impl Kubelet {
     }
 
     async fn run_loops(self: Arc<Self>) -> KubeletError {
-        let (context, _lock) = match self.set_up().await {
+        let is_traced = self.config.tracing.sampling_rate_per_million() > 0;
+        let (tracer, exporter) =
+            is_traced.then(|| Tracer::new(&self.config.tracing, "kubelet", &self.config.node_name)).unzip();
+        let (context, _lock) = match self.set_up(tracer).await {
             Ok(set_up) => set_up,
             Err(error) => return error,
         };
         *self.context.write() = Some(context.clone());
         self.recorder.normal(&context.node_reference(), "Starting", "Starting kubelet.");
         let mut tasks = JoinSet::new();
+        // The exporter would stop without the sender.
+        let (_exporting, stop) = watch::channel(false);
+        if let Some(exporter) = exporter {
+            tasks.spawn(exporter.run(stop));
+        }
         tasks.spawn(context.pods.clone().wake_after_clock_jumps());
         tasks.spawn(runtime::monitor(context.clone()));
         tasks.spawn(runtime::follow_events(context.clone()));
@@ -152,7 +157,7 @@ impl Kubelet {
         KubeletError::Task(ended.map_or_else(|| "it returned".to_owned(), |error| error.to_string()))
     }
 
-    async fn set_up(&self) -> Result<(Arc<Context>, File), KubeletError> {
+    async fn set_up(&self, tracer: Option<Tracer>) -> Result<(Arc<Context>, File), KubeletError> {
         self.config.validate()?;
         let config = self.config.clone();
         let (lock, user_namespaces) =
@@ -198,6 +203,7 @@ impl Kubelet {
             client: client.clone(),
             recorder: self.recorder.clone(),
             metrics: Metrics::new(&self.config.node_name),
+            tracer,
             cri: self.cri.clone(),
             runtime_name,
             runtime: watch::Sender::new(Arc::new(state)),
@@ -240,12 +246,7 @@ fn fit_to_cgroups(config: &mut Config, cgroups: &Cgroups) {
     }
 }
 
-/// Fails where a root folder is that of upstream's kubelet, beside which nothing of a node is to start. It blocks.
-pub fn check_root(root: &Path) -> Result<(), KubeletError> {
-    if root.join(UPSTREAM_STATE).exists() { Err(KubeletError::ForeignRoot(root.to_owned())) } else { Ok(()) }
-}
-
-/// Makes the kubelet's folders, and locks its root.
+/// Makes the kubelet's directories, and locks its root.
 fn claim_folders(config: &Config) -> Result<File, KubeletError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
@@ -308,6 +309,7 @@ impl Host for Kubelet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::adoption::UPSTREAM_STATE;
 
     #[test]
     fn the_root_folder_of_another_kubelet_is_refused() {

@@ -24,11 +24,12 @@ mod sysctl;
 mod testing;
 pub mod vip;
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 pub use ipnet::IpNet;
+use skiff_files::blocking;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -168,21 +169,6 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     }
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     std::fs::create_dir_all(dir)?;
-    // The runtime watches the directory of CNI configurations, and ignores this extension.
-    let new = path.with_extension("new");
-    let mut file = std::fs::File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    std::fs::File::open(dir)?.sync_all()
-}
-
-/// Runs file operations off the async workers.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(value) => value,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and drops the caller too.
-        Err(Err(_)) => std::future::pending().await,
-    }
+    // The runtime watches the directory of CNI configurations, and ignores the temporary file's extension.
+    skiff_files::replace(path, text.as_bytes(), 0o666)
 }

@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skiff_files::blocking;
 use skiff_kube::api::authentication::v1::{TokenRequestSpec, TokenRequestStatus};
 use skiff_kube::core::{ConfigMap, Secret};
 use skiff_kube::{Backoff, Error};
@@ -63,13 +64,13 @@ pub trait Sources: Send + Sync {
 /// A volume that containers can mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Volume {
-    /// A file or folder of the node.
+    /// A file or directory of the node.
     Path {
         /// Where it is.
         path: PathBuf,
         /// It has to be mounted read-only, whatever the volumeMount says.
         read_only: bool,
-        /// It is in the pod's folder, and may be relabelled for SELinux.
+        /// It is in the pod's directory, and may be relabelled for SELinux.
         managed: bool,
     },
     /// An image, which the kubelet pulls and the runtime mounts.
@@ -112,7 +113,7 @@ pub async fn unmount_persistent(pod_dir: &Path) -> Result<(), TearDownError> {
     .await
 }
 
-/// Unmounts all below a pod's folder, then removes it. Needs no state, and never deletes through a mount.
+/// Unmounts all below a pod's directory, then removes it. Needs no state, and never deletes through a mount.
 ///
 /// Files in the bare mount point of a persistent volume or a subPath stay: see [`TearDownError::NotEmpty`].
 pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
@@ -127,7 +128,7 @@ pub async fn tear_down(pod_dir: &Path) -> Result<(), TearDownError> {
     .await
 }
 
-/// Hands `work` the pod's folder as the mount table spells it.
+/// Hands `work` the pod's directory as the mount table spells it.
 async fn in_pod_dir(
     pod_dir: &Path,
     work: fn(&Path) -> Result<(), TearDownError>,
@@ -138,15 +139,6 @@ async fn in_pod_dir(
         resolved => work(&resolved.context("resolve", &pod_dir).map_err(TearDownError::Remove)?),
     })
     .await
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and is about to drop the caller.
-        Err(_) => std::future::pending().await,
-    }
 }
 
 async fn with_timeout<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

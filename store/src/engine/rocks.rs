@@ -29,6 +29,7 @@ mod backlog;
 mod full_disk;
 mod load;
 mod manifest;
+mod memory;
 mod mirror;
 mod options;
 mod priority;
@@ -65,7 +66,7 @@ const STALL_PAUSE: Duration = Duration::from_millis(2);
 /// After how many failures in the background, one a second, such a write fails.
 const FAILURES_WHILE_BEHIND: u64 = 5;
 /// How long a flush that was asked for stands back for requests: mostly only the purging of the log waits for it.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_PRIORITY_DELAY: Duration = Duration::from_secs(2);
 
 /// An [`Engine`] over RocksDB.
 pub struct RocksEngine {
@@ -75,6 +76,7 @@ pub struct RocksEngine {
     options: RocksOptions,
     // Behind `db`: its hurry lasts until that is closed.
     backlog: Mutex<Backlog>,
+    memory: memory::MemoryReporter,
 }
 
 impl RocksEngine {
@@ -121,6 +123,7 @@ impl RocksEngine {
             write,
             options: options.clone(),
             backlog: Mutex::new(backlog),
+            memory: Default::default(),
         })
     }
 
@@ -194,6 +197,7 @@ impl RocksEngine {
     /// One attempt, which does not wait.
     fn try_write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         self.backlog.lock().look(&self.db);
+        self.memory.report_if_due(&self.db);
         self.db.write_opt(batch, &self.write)
     }
 
@@ -258,7 +262,7 @@ impl Engine for RocksEngine {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         let flush = || self.db.flush_cfs_opt(&families, &options);
-        BACKGROUND.hurry_after(FLUSH_PATIENCE, flush).map_err(|e| self.or_failure(error("flush", e)))
+        BACKGROUND.hurry_after(FLUSH_PRIORITY_DELAY, flush).map_err(|e| self.or_failure(error("flush", e)))
     }
 
     /// Every flush asked for after a full disk takes a second of RocksDB's recovery, so none may be while this fails.

@@ -11,8 +11,8 @@ use skiff_kube::jiff::SignedDuration;
 use skiff_kube::{Quantity, ResourceList, quantity};
 
 use super::{Config, PARALLEL_IMAGE_PULLS, Signal, Threshold};
-use crate::admission::sysctl;
 use crate::names::{is_label_key, is_label_value};
+use crate::sysctl;
 
 /// The longest period that a flag may name.
 const MAX_PERIOD: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -221,6 +221,12 @@ impl Config {
             }
             "pods-per-core" => self.pods_per_core = given.number("a number", |_| true)?,
             "fail-swap-on" => self.fail_swap_on = given.bool()?,
+            "tracing-endpoint" => given.read("HOST:PORT, dns:///HOST:PORT or unix:///PATH", |text| {
+                self.tracing.set_endpoint(text).ok()
+            })?,
+            "tracing-sampling-rate-per-million" => given.read("a number from 0 to 1000000", |text| {
+                self.tracing.set_sampling_rate_per_million(text.parse().ok()?).ok()
+            })?,
             "swap-behavior" => {
                 self.limited_swap = given.read("NoSwap or LimitedSwap", |text| match text {
                     "NoSwap" => Some(false),

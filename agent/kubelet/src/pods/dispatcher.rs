@@ -13,12 +13,13 @@ use skiff_kube::{Api, Object};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Kill, KillCause, PodHandle, is_static, isolation, mirror, orphans, preemption, static_pods};
+use super::{isolation, network, orphans, preemption, static_pods};
 use crate::admission::{self, Candidate, Rejection, limits, resize};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::is_uid;
-use crate::{network, worker};
+use crate::state::{Kill, KillCause, PodHandle, is_static, mirror, owns_condition};
+use crate::worker;
 
 /// Static pods wait this long for the API server, which knows whether they were ready before a restart.
 const API_WAIT: Duration = Duration::from_secs(5);
@@ -123,14 +124,13 @@ impl Dispatcher<'_> {
 
     async fn add(&mut self, pod: Arc<Pod>) {
         let context = self.context;
-        let is_static = is_static(&pod);
         // The predecessor of a static pod has its ports and files until it has ended.
-        if is_static
-            && context.pods.all().iter().any(|other| other.key == pod.key() && super::is_static(&other.pod()))
+        if is_static(&pod)
+            && context.pods.all().iter().any(|other| other.key == pod.key() && is_static(&other.pod()))
         {
             return;
         }
-        let status = match is_static {
+        let status = match is_static(&pod) {
             true => mirror::of(self.informer, &pod)
                 .filter(|mirror| !is_terminal(mirror))
                 .and_then(|m| m.status.clone()),
@@ -141,7 +141,7 @@ impl Dispatcher<'_> {
         let handle = PodHandle::new(pod.clone(), status);
         if needs_admission {
             let node = context.node.borrow().clone();
-            if node.is_none() && !is_static {
+            if node.is_none() && !is_static(&pod) {
                 return;
             }
             if let Err(rejection) = self.admit(&pod, node).await {
@@ -261,7 +261,7 @@ fn was_admitted(status: Option<&PodStatus>) -> bool {
 fn concerns_worker(old: &Pod, new: &Pod) -> bool {
     fn foreign(pod: &Pod) -> impl Iterator<Item = &PodCondition> {
         let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        conditions.filter(|condition| !worker::owns_condition(&condition.type_))
+        conditions.filter(|condition| !owns_condition(&condition.type_))
     }
     let (before, after) = (&old.metadata, &new.metadata);
     old.spec != new.spec

@@ -1,4 +1,4 @@
-//! Unmounts the persistent and CSI volumes of a pod, from what its folder holds: an orphan has no spec.
+//! Unmounts the persistent and CSI volumes of a pod, from what its directory holds: an orphan has no spec.
 //!
 //! Upstream: `UnmountVolume` of `pkg/volume/util/operationexecutor`, and `WaitForUnmount`.
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
 use crate::job::Job;
-use crate::pods::PodHandle;
+use crate::state::PodHandle;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// How long a volume can keep its Pod from being deleted. The tear-down goes on after that.
@@ -29,7 +29,7 @@ enum Error {
 pub(crate) enum Progress {
     /// It is waited for this much longer.
     Pending(Duration),
-    /// It goes on, and the pod's folder must stay, but nothing else waits for it.
+    /// It goes on, and the pod's directory must stay, but nothing else waits for it.
     Overdue,
     Done,
 }

@@ -11,8 +11,8 @@ use skiff_volumes::{PodVolumes, TearDownError};
 use super::Worker;
 use crate::job::blocking;
 use crate::logs;
-use crate::pods::{KillCause, PodState, Stage};
 use crate::spec::container::{log_file, termination_log};
+use crate::state::{KillCause, PodState, Stage};
 use crate::volumes::Progress;
 
 /// The runs of a container that are kept: the newest, and the one for `lastState` and `logs --previous`.
@@ -51,7 +51,7 @@ impl Worker {
                 self.context.cri.remove_container(run.id()).await?;
             }
             // The name is the runtime's or an old status's; only one of the spec is known to be no path.
-            if crate::spec::members(pod).iter().any(|member| member.name() == run.name()) {
+            if crate::state::members(pod).iter().any(|member| member.name() == run.name()) {
                 let config = &self.context.config;
                 let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
                 let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));
@@ -98,7 +98,7 @@ impl Worker {
         if state.removed && self.is_torn_down { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// The folder or the sandbox goes last: orphans are found by them.
+    /// The directory or the sandbox goes last: orphans are found by them.
     async fn try_release(&mut self, everything: bool, volumes: Progress) -> Result<(), CleanupError> {
         let (context, uid) = (self.context.clone(), self.handle.uid.clone());
         let released = self.handle.state().stage == Stage::Released;
@@ -114,7 +114,7 @@ impl Worker {
         .await?;
         if !self.is_torn_down && volumes == Progress::Done {
             match skiff_volumes::tear_down(&self.context.config.pod_dir(&self.handle.uid)).await {
-                // The folder stays as an orphan's, which is looked at again until the files are gone.
+                // The directory stays as an orphan's, which is looked at again until the files are gone.
                 Err(kept @ TearDownError::NotEmpty(_)) => {
                     tracing::warn!(pod = %self.handle.key, uid = self.handle.uid, "{kept}");
                     let pod = self.handle.pod();

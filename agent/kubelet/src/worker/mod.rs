@@ -28,22 +28,21 @@ use skiff_kube::core::Pod;
 use skiff_kube::meta::Time;
 use skiff_kube::pod::{is_terminal, spec};
 use skiff_kube::{Backoff, Object, jiff};
+use skiff_tracing::{Span, SpanKind};
 use skiff_volumes::PodVolumes;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use conditions::owns_condition;
-
 use crate::admission::limits;
+use crate::blocked::{Blocked, Waiting};
 use crate::context::Context;
 use crate::images::Pulls;
 use crate::job::Job;
-use crate::pods::{Kill, KillCause, PodHandle, Running, Stage};
 use crate::prober::Prober;
 use crate::prober::action::HookError;
 use crate::spec::sources::PodSources;
-use crate::spec::{Member, members};
+use crate::state::{Kill, KillCause, PodContainer, PodHandle, Running, Stage, members};
 use crate::volumes::VolumeManager;
-use view::View;
+use view::RuntimePodStatus;
 
 /// After a call to the runtime or the system has failed.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
@@ -52,55 +51,19 @@ const MAX_SLEEP: Duration = Duration::from_secs(24 * 3600);
 /// A pod whose new image takes longer than this to pull is reported as not ready.
 const MAX_REPLACEMENT_HOLD: Duration = Duration::from_secs(2);
 
-/// Why a container does not start yet.
-#[derive(Debug, Default)]
-pub(crate) struct Blocked {
-    /// What its status is to say; `None` leaves it.
-    waiting: Option<Waiting>,
-    /// When to try again, if no event will say.
-    retry: Option<Duration>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Waiting {
-    reason: &'static str,
-    message: String,
-}
-
-impl Blocked {
-    pub(crate) fn waiting(reason: &'static str, message: impl Into<String>) -> Blocked {
-        Blocked { waiting: Some(Waiting { reason, message: message.into() }), retry: None }
-    }
-
-    pub(crate) fn retry_in(self, delay: Duration) -> Blocked {
-        Blocked { retry: Some(delay), ..self }
-    }
-}
-
-/// The runtime could not say whether it has an image.
-impl From<skiff_cri::Error> for Blocked {
-    fn from(error: skiff_cri::Error) -> Blocked {
-        let blocked = match error.is_unavailable() {
-            true => Blocked::default(),
-            false => Blocked::waiting("ImageInspectError", format!("Failed to inspect image: {error}")),
-        };
-        blocked.retry_in(Duration::from_secs(2))
-    }
-}
-
 /// Keeps an action that has failed from being repeated at every wake-up.
-struct Pace {
+struct RetryBackoff {
     backoff: Backoff,
     not_before: Instant,
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace { backoff: RETRY, not_before: Instant::now() }
+impl Default for RetryBackoff {
+    fn default() -> RetryBackoff {
+        RetryBackoff { backoff: RETRY, not_before: Instant::now() }
     }
 }
 
-impl Pace {
+impl RetryBackoff {
     /// Gives the time until the next attempt.
     fn failed(&mut self) -> Duration {
         let delay = self.backoff.delay();
@@ -117,7 +80,7 @@ impl Pace {
 struct Worker {
     context: Arc<Context>,
     handle: Arc<PodHandle>,
-    view: View,
+    view: RuntimePodStatus,
     sources: PodSources,
     volumes: PodVolumes,
     volume_manager: VolumeManager,
@@ -131,11 +94,11 @@ struct Worker {
     retry: Backoff,
 
     has_dir: bool,
-    /// Whether its volumes and folder are gone. An overdue tear-down releases the pod before that.
+    /// Whether its volumes and directory are gone. An overdue tear-down releases the pod before that.
     is_torn_down: bool,
     /// The runtime handler, once it is known.
     handler: Option<String>,
-    sandbox_pace: Pace,
+    sandbox_pace: RetryBackoff,
     /// How many sandboxes had an address of a former podCIDR.
     stale_sandboxes: u8,
     admission: network::Admission,
@@ -158,11 +121,12 @@ pub(crate) async fn run(context: Arc<Context>, handle: Arc<PodHandle>) {
     loop {
         worker.timer = None;
         let timer = worker.context.metrics.pod_worker_duration.with_label_values(&["sync"]).start_timer();
+        let span = worker.span();
         // Boxed, since a pod that sleeps should not hold the memory of one that starts.
-        if Box::pin(worker.sync()).await.is_break() {
+        if skiff_tracing::scope(span.context(), Box::pin(worker.sync())).await.is_break() {
             return;
         }
-        drop(timer);
+        drop((timer, span));
         let woken = worker.handle.notify.notified();
         match worker.timer {
             Some(at) => drop(timeout_at(at, woken).await),
@@ -175,7 +139,10 @@ impl Worker {
     fn new(context: Arc<Context>, handle: Arc<PodHandle>) -> Worker {
         let status = handle.state().status.clone().unwrap_or_default();
         Worker {
-            view: View { interrupted: context.interrupted.clone(), ..View::remembering(&status) },
+            view: RuntimePodStatus {
+                interrupted: context.interrupted.clone(),
+                ..RuntimePodStatus::remembering(&status)
+            },
             sources: PodSources::new(context.clone(), handle.clone()),
             volumes: PodVolumes::new(context.config.pod_dir(&handle.uid)),
             volume_manager: VolumeManager::new(context.clone(), handle.clone()),
@@ -188,7 +155,7 @@ impl Worker {
             has_dir: false,
             is_torn_down: false,
             handler: None,
-            sandbox_pace: Pace::default(),
+            sandbox_pace: RetryBackoff::default(),
             stale_sandboxes: 0,
             admission: network::Admission::default(),
             resize: resize::Resize::default(),
@@ -200,6 +167,18 @@ impl Worker {
             context,
             handle,
         }
+    }
+
+    /// Starts the span of a sync.
+    fn span(&self) -> Span {
+        let Some(tracer) = &self.context.tracer else { return Span::default() };
+        let name = if self.ending.is_some() { "syncTerminatingPod" } else { "syncPod" };
+        let mut span = tracer.start(SpanKind::Internal, None, || name.to_owned());
+        span.set("k8s.pod", &self.handle.key);
+        span.set("k8s.pod.uid", &self.handle.uid);
+        span.set("k8s.pod.name", &self.handle.key.name);
+        span.set("k8s.namespace.name", &self.handle.key.namespace);
+        span
     }
 
     fn wake_in(&mut self, delay: Duration) {
@@ -268,8 +247,8 @@ impl Worker {
     /// If a container was stopped for a changed definition and nothing has failed since: how much longer the
     /// status may wait for its replacement. Upstream stops, pulls and starts between two statuses, so that a new
     /// image alone never makes a pod unready.
-    fn replacement_hold(&self, members: &[Member<'_>]) -> Option<Duration> {
-        let hold = |member: &Member<'_>| {
+    fn replacement_hold(&self, members: &[PodContainer<'_>]) -> Option<Duration> {
+        let hold = |member: &PodContainer<'_>| {
             let run = self.view.latest(member.name()).filter(|run| run.has_exited() && run.stop.is_some())?;
             let has_failed = self.starts.get(member.name()).is_some_and(|starts| starts.waiting.is_some());
             (!has_failed && run.is_outdated(member))
@@ -279,7 +258,7 @@ impl Worker {
     }
 
     /// Takes the next steps; says whether the runtime has changed by them.
-    async fn act(&mut self, pod: &Pod, members: &[Member<'_>]) -> bool {
+    async fn act(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         self.check_pod_cidr(pod);
         let lost_sandbox = !self.view.has_ready_sandbox(pod);
         self.stop_marked(pod, members, lost_sandbox);
@@ -327,7 +306,7 @@ impl Worker {
     }
 
     /// Hands the status to the status manager, if it has changed.
-    fn publish(&mut self, pod: &Pod, members: &[Member<'_>], stage: Stage) {
+    fn publish(&mut self, pod: &Pod, members: &[PodContainer<'_>], stage: Stage) {
         let state = self.handle.state().clone();
         let status = self.status(pod, members, &state, stage);
         if let Some(seen) = self.first_seen.take_if(|_| status.phase.as_deref() == Some("Running")) {

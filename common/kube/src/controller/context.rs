@@ -43,6 +43,18 @@ impl ReconcileContext {
         self.writes.into_inner()
     }
 
+    /// Reports that the object had `before` dependents, and that this reconcile created more. Those beyond the most that
+    /// it has had count only against the controller's rate limit, not against the object's default one.
+    pub fn report_growth(&self, before: usize, created: usize) {
+        self.writes.lock().growth = before..before.saturating_add(created);
+    }
+
+    /// Reports that this reconcile reads so many objects. After hundreds, the key's next one waits in proportion, so
+    /// that an event of each of them does not cause a read of all.
+    pub fn report_scan(&self, objects: usize) {
+        self.writes.lock().scanned += objects;
+    }
+
     /// The client, for live reads and for writes that no lister has to see.
     pub fn client(&self) -> &Arc<dyn Loopback> {
         &self.client

@@ -3,9 +3,12 @@
 //!
 //! Upstream: the client's QPS limit and the rate-limited workqueue. Here a reconcile is never blocked halfway: its
 //! writes are charged when it ends, and the next one waits for the debt. So a large object holds no worker.
+//!
+//! Growth is progress, and by default is not charged to its object. Replacing dependents that failed or were deleted is.
 
 use std::collections::{HashMap, HashSet};
 use std::num::NonZeroU32;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -16,6 +19,13 @@ use crate::ObjectKey;
 const PER_OBJECT: Rate = Rate { interval: Duration::from_millis(20), burst: 1_000 };
 /// Writes of one controller: 500 a second after the first 5,000.
 const PER_CONTROLLER: Rate = Rate { interval: Duration::from_millis(2), burst: 5_000 };
+/// After a reconcile, its key collects events for this long for each object that it read, up to the maximum. Upstream:
+/// `--endpointslice-updates-batch-period`, which is fixed.
+const BATCH_PER_OBJECT: Duration = Duration::from_micros(50);
+const MAX_BATCH_PERIOD: Duration = Duration::from_secs(1);
+/// The reads that do not count: of any reconcile, and for each of its writes.
+const FREE_READS: usize = 200;
+const FREE_READS_PER_WRITE: usize = 50;
 /// How often buckets that are full again are dropped.
 const PRUNE_PERIOD: Duration = Duration::from_secs(60);
 
@@ -67,6 +77,17 @@ pub(super) struct Writes {
     pub(super) attempts: u32,
     /// The revisions of those that succeeded.
     pub(super) revisions: HashSet<i64>,
+    /// From how many dependents to how many they took the object.
+    pub(super) growth: Range<usize>,
+    /// The objects that it read to decide on them.
+    pub(super) scanned: usize,
+}
+
+impl Writes {
+    fn batch_period(&self) -> Duration {
+        let reads = self.scanned.saturating_sub(FREE_READS + FREE_READS_PER_WRITE * self.revisions.len());
+        (BATCH_PER_OBJECT * u32::try_from(reads).unwrap_or(u32::MAX)).min(MAX_BATCH_PERIOD)
+    }
 }
 
 /// Decides when a controller may reconcile, and which changes requeue a key.
@@ -75,6 +96,10 @@ pub(super) struct Pacing {
     per_object: Rate,
     controller: Bucket,
     objects: HashMap<ObjectKey, Bucket>,
+    /// The most dependents that each of `objects` has had; `None` under a user's limit, which counts every write.
+    peaks: Option<HashMap<ObjectKey, usize>>,
+    /// Until when keys collect events.
+    batching: HashMap<ObjectKey, Instant>,
     pruned: Instant,
     /// The revisions of the changes that came for keys while they are reconciled.
     running: HashMap<ObjectKey, HashSet<i64>>,
@@ -89,6 +114,8 @@ impl Pacing {
             per_object: limit.or(PER_OBJECT),
             controller: Bucket(now),
             objects: HashMap::new(),
+            peaks: (limit == RateLimit::default()).then(HashMap::new),
+            batching: HashMap::new(),
             pruned: now,
             running: HashMap::new(),
             failed: HashMap::new(),
@@ -110,6 +137,9 @@ impl Pacing {
         {
             return Err(until);
         }
+        if let Some(until) = self.batching.get(key).filter(|until| **until > now) {
+            return Err(*until);
+        }
         self.running.insert(key.clone(), HashSet::new());
         Ok(())
     }
@@ -122,19 +152,33 @@ impl Pacing {
         self.running.get_mut(key).map(|seen| seen.insert(revision)).is_none()
     }
 
+    /// By how much growth exceeds the object's peak, which it raises.
+    fn progress(&mut self, key: &ObjectKey, growth: &Range<usize>) -> u32 {
+        let Some(peaks) = self.peaks.as_mut().filter(|_| growth.start < growth.end) else { return 0 };
+        let peak = peaks.entry(key.clone()).or_default();
+        let progress = growth.end.saturating_sub(growth.start.max(*peak));
+        *peak = growth.end.max(*peak);
+        u32::try_from(progress).unwrap_or(u32::MAX)
+    }
+
     /// Ends the reconcile of a key; returns whether a change during it queues the key again.
     pub(super) fn finish(&mut self, key: &ObjectKey, writes: Writes, failed: bool, now: Instant) -> bool {
         if now.duration_since(self.pruned) >= PRUNE_PERIOD {
             self.objects.retain(|_, bucket| bucket.0 > now);
+            if let Some(peaks) = &mut self.peaks {
+                peaks.retain(|key, _| self.objects.contains_key(key));
+            }
+            self.batching.retain(|_, until| *until > now);
             self.pruned = now;
+        }
+        let period = writes.batch_period();
+        if !period.is_zero() {
+            self.batching.insert(key.clone(), now + period);
         }
         if writes.attempts > 0 {
             self.controller.charge(&self.per_controller, writes.attempts, now);
-            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(
-                &self.per_object,
-                writes.attempts,
-                now,
-            );
+            let charged = writes.attempts.saturating_sub(self.progress(key, &writes.growth));
+            self.objects.entry(key.clone()).or_insert(Bucket(now)).charge(&self.per_object, charged, now);
         }
         let seen = self.running.remove(key).unwrap_or_default();
         if !failed {
@@ -152,7 +196,40 @@ mod tests {
     use super::*;
 
     fn writes(attempts: u32, revisions: &[i64]) -> Writes {
-        Writes { attempts, revisions: revisions.iter().copied().collect() }
+        Writes { attempts, revisions: revisions.iter().copied().collect(), ..Writes::default() }
+    }
+
+    #[test]
+    fn growth_is_not_throttled_but_replacement_is() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        let is_throttled = |limit: RateLimit, surviving: usize| {
+            let mut pacing = Pacing::new(limit, now);
+            for before in (0..6).map(|round| round * surviving) {
+                pacing.finish(&key, Writes { growth: before..before + 500, ..writes(501, &[]) }, false, now);
+            }
+            pacing.start(&key, now).is_err()
+        };
+        assert!(!is_throttled(RateLimit::default(), 500));
+        assert!(is_throttled(RateLimit::default(), 0));
+        assert!(is_throttled(RateLimit { qps: NonZeroU32::new(20), burst: None }, 500));
+    }
+
+    #[test]
+    fn events_are_batched_after_many_reads_for_few_writes() {
+        let (key, now) = (ObjectKey::new("a", "b"), Instant::now());
+        for (scanned, written, millis) in
+            [(200, 0_i64, 0), (2_250, 1, 100), (10_000, 500, 0), (150_000, 1, 1_000)]
+        {
+            let mut pacing = Pacing::new(RateLimit::default(), now);
+            let revisions: HashSet<i64> = (0..written).collect();
+            pacing.finish(&key, Writes { scanned, revisions, ..Writes::default() }, false, now);
+            let until = pacing.start(&key, now).err().unwrap_or(now);
+            assert_eq!(until - now, Duration::from_millis(millis));
+            assert_eq!(
+                (pacing.start(&ObjectKey::new("a", "c"), now), pacing.start(&key, until)),
+                (Ok(()), Ok(()))
+            );
+        }
     }
 
     #[test]

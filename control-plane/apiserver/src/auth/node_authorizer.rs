@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use self::references::{PersistentVolume, of_pod, read};
 use super::{AuthorizerAttributes, PolicyRule};
 use crate::bootstrap_policy;
-use crate::cache::{Cache, Caches};
+use crate::cache::{Cache, Caches, IndexBy};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::{Registry, Resource};
@@ -161,15 +161,7 @@ impl Nodes {
             "pods" => {
                 self.pods.known(&format!("{namespace}/{name}")).is_some_and(|pod| self.is_on(&pod, node))
             }
-            "secrets" => {
-                any_pod()
-                    || self
-                        .volumes
-                        .all()
-                        .iter()
-                        .filter_map(|volume| read::<PersistentVolume>(volume))
-                        .any(|volume| volume.needs_secret(namespace, name) && self.is_claimed(node, &volume))
-            }
+            "secrets" => any_pod() || self.any_volume_needs(node, namespace, name),
             "configmaps" | "serviceaccounts" | "persistentvolumeclaims" | "resourceclaims" => any_pod(),
             "persistentvolumes" | "volumeattachments" | "resourceslices" if !namespace.is_empty() => false,
             "persistentvolumes" => {
@@ -180,6 +172,20 @@ impl Nodes {
             "resourceslices" => self.caches.filled(&self.slices).is_some_and(|slices| names_node(&slices)),
             _ => false,
         }
+    }
+
+    /// Whether the node needs a Secret to mount a PersistentVolume of its pods.
+    fn any_volume_needs(&self, node: &str, namespace: &str, secret: &str) -> bool {
+        self.pods.on_node(node).iter().any(|pod| {
+            pod.references(of_pod)
+                .iter()
+                .filter(|(resource, _)| *resource == "persistentvolumeclaims")
+                .flat_map(|(_, claim)| {
+                    self.volumes.by_index(IndexBy::Claim, &format!("{}/{claim}", pod.namespace()))
+                })
+                .filter_map(|volume| read::<PersistentVolume>(&volume))
+                .any(|volume| volume.needs_secret(namespace, secret) && self.is_claimed(node, &volume))
+        })
     }
 
     /// Whether a pod of the node uses the claim that a volume is bound to.
@@ -195,8 +201,44 @@ impl Nodes {
 
     /// Whether a pod of the node refers to an object of its namespace.
     fn any_pod(&self, node: &str, resource: &str, namespace: &str, name: &str) -> bool {
-        let refers = |pod: &Arc<Stored>| self.is_on(pod, node) && pod.refers_to(resource, name, of_pod);
-        // To the cache, no namespace means all of them.
-        !namespace.is_empty() && self.pods.within(namespace).iter().any(refers)
+        let refers =
+            |pod: &Arc<Stored>| pod.namespace() == namespace && pod.refers_to(resource, name, of_pod);
+        !namespace.is_empty() && self.pods.on_node(node).iter().any(refers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::storage::Storage;
+    use crate::webhook::WebhookClient;
+
+    #[tokio::test]
+    async fn a_volumes_secret_is_granted_while_a_pod_of_the_node_claims_it() {
+        let (registry, storage) = (Registry::builtin(), Storage::new(crate::testing::store()));
+        let webhooks = Arc::new(WebhookClient::new(&registry, Default::default()).unwrap());
+        let caches = Caches::new(storage.clone(), webhooks, tokio::sync::watch::channel(false).1);
+        let nodes = Nodes::new(&registry, &caches).unwrap();
+        let put = async |prefix: &str, key: &str, at: i64, object: Value| {
+            storage.put(prefix, key, at, object.to_string().into(), 0).await.unwrap();
+            storage.revision().await.unwrap()
+        };
+        let spec =
+            json!({"nodeName": "n", "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]});
+        let pod = json!({"metadata": {"namespace": "a", "name": "p"}, "spec": spec});
+        nodes.pods.wait_for_revision(put("pods", "a/p", 0, pod).await).await.unwrap();
+        let mut at = 0;
+        for (namespace, claim, is_granted) in [("a", "other", false), ("a", "c", true), ("b", "c", false)] {
+            let csi = json!({"nodeStageSecretRef": {"namespace": "csi", "name": "s"}});
+            let spec = json!({"claimRef": {"namespace": namespace, "name": claim}, "csi": csi});
+            at = put("persistentvolumes", "v", at, json!({"metadata": {"name": "v"}, "spec": spec})).await;
+            nodes.volumes.wait_for_revision(at).await.unwrap();
+            assert_eq!(nodes.is_related("n", "secrets", "csi", "s"), is_granted);
+            assert!(
+                !nodes.is_related("m", "secrets", "csi", "s") && !nodes.is_related("n", "secrets", "a", "s")
+            );
+        }
     }
 }

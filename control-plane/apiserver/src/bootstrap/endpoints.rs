@@ -80,7 +80,7 @@ impl ApiServer {
             if let Some(server) = self.own_endpoint() {
                 tokio::join!(
                     self.hold_lease(server, peers.subscribe()),
-                    self.monitor_peers(peers.subscribe())
+                    self.monitor_peers(server, peers.subscribe())
                 );
             }
         };
@@ -228,7 +228,7 @@ impl ApiServer {
     async fn read_object<T: DeserializeOwned>(&self, target: &Target) -> Result<Option<T>> {
         match self.engine.get(target, false).await {
             Ok(stored) => serde_json::from_slice(stored.json()).map(Some).map_err(Error::internal),
-            Err(error) if error.code() == 404 => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }

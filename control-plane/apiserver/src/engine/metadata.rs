@@ -6,7 +6,9 @@ use std::collections::HashSet;
 
 use rand::RngExt;
 use serde_json::{Map, Value, json};
+use skiff_apimachinery::value::get;
 
+use super::is_equal_except;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::RequestContext;
@@ -71,12 +73,20 @@ pub(super) fn system_fields(object: &Value) -> Value {
     let fields = SYSTEM_FIELDS
         .iter()
         .filter_map(|field| Some(((*field).to_owned(), object["metadata"].get(field)?.clone())));
-    json!({ "metadata": fields.collect::<Map<_, _>>() })
+    Value::from_iter([("metadata", fields.collect::<Map<_, _>>())])
 }
 
 /// Restores the system fields from `old`.
 pub(super) fn preserve_immutable(new: &mut Value, old: &Value) -> Result<()> {
-    SYSTEM_FIELDS.iter().try_for_each(|field| object::set(new, field, old["metadata"].get(field).cloned()))
+    let (new, old) = (object::metadata(new)?, old["metadata"].as_object());
+    for field in SYSTEM_FIELDS {
+        match old.and_then(|old| get(old, field)) {
+            value if value == get(new, field) => {}
+            Some(value) => drop(new.insert(field.to_owned(), value.clone())),
+            None => drop(new.shift_remove(field)),
+        }
+    }
+    Ok(())
 }
 
 /// Removes repeated ownerReferences, with a warning.
@@ -100,12 +110,14 @@ pub(super) fn dedup_owner_references(ctx: &RequestContext, object: &mut Value) {
     }
 }
 
-/// Increments the generation if the spec changed, unless the strategy already has.
-pub(super) fn update_generation(new: &mut Value, old: &Value) -> Result<()> {
-    if new["metadata"]["generation"] == old["metadata"]["generation"] && has_other_spec(new, old) {
+/// Increments the generation if the spec changed, unless the strategy already has; returns whether it did.
+pub(super) fn update_generation(new: &mut Value, old: &Value) -> Result<bool> {
+    let is_due = new["metadata"]["generation"] == old["metadata"]["generation"]
+        && !is_equal_except(new, old, &["metadata", "status", "kind", "apiVersion"]);
+    if is_due {
         increment_generation(new)?;
     }
-    Ok(())
+    Ok(is_due)
 }
 
 /// Increments `metadata.generation`.
@@ -114,20 +126,10 @@ pub(super) fn increment_generation(object: &mut Value) -> Result<()> {
     object::set(object, "generation", Some((generation + 1).into()))
 }
 
-/// Whether two objects differ outside of metadata and status.
-fn has_other_spec(one: &Value, other: &Value) -> bool {
-    let names = [one, other].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
-    names
-        .filter(|name| !["metadata", "status", "kind", "apiVersion"].contains(&name.as_str()))
-        .any(|name| one.get(name) != other.get(name))
-}
-
 /// Checks UID and resourceVersion preconditions; 409 if one fails.
 pub(super) fn check_expected(resource: &Resource, live: &Value, uid: &str, version: &str) -> Result<()> {
     let name = object::text(live, "metadata.name");
-    let is = |field: &str| {
-        object::at(live, &format!("metadata.{field}")).and_then(Value::as_str).unwrap_or_default()
-    };
+    let is = |field: &str| object::text(&live["metadata"], field);
     if !uid.is_empty() && uid != is("uid") {
         let why =
             format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {}", is("uid"));

@@ -10,6 +10,7 @@ use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::{Engine, Target, served, storage_prefix};
 use crate::budget::RESPONSES;
+use crate::cache::Lookup;
 use crate::error::{Cause, Error, Result};
 use crate::offload;
 use crate::resource::Resource;
@@ -125,17 +126,24 @@ impl Engine {
     /// # Errors
     /// 404 if it does not exist; storage errors.
     pub async fn get(&self, target: &Target, stale: bool) -> Result<Stored> {
+        self.get_shared(target, stale).await.map(Arc::unwrap_or_clone)
+    }
+
+    /// The same without a copy of what the watch cache holds.
+    pub(crate) async fn get_shared(&self, target: &Target, stale: bool) -> Result<Arc<Stored>> {
         let resource = &target.resource;
         let kv = self.storage.get(storage_prefix(resource)?, &target.key(), stale).await?;
         let mut kv = kv.ok_or_else(|| Error::not_found(resource, &target.name))?;
         self.caches.to_served_version(resource, [&mut kv]).await?;
         self.wait_for_decoded(resource, std::slice::from_ref(&kv)).await;
-        self.decode(resource, &target.key(), &kv).map(Arc::unwrap_or_clone)
+        self.decode(resource, &target.key(), &kv)
     }
 
     /// The object that a write starts from, in the served version.
     pub(super) fn live(&self, target: &Target, kv: &KeyValue) -> Result<Value> {
-        Ok(served(&target.resource, self.decode(&target.resource, &target.key(), kv)?.value()?))
+        let stored = self.decode(&target.resource, &target.key(), kv)?;
+        let object = skiff_apimachinery::value::from_slice(stored.json()).map_err(Error::internal)?;
+        Ok(served(&target.resource, object))
     }
 
     /// Lets the watch cache finish large objects that were just written, which saves decoding them a second time.
@@ -256,12 +264,38 @@ impl Engine {
 }
 
 impl Engine {
+    /// The items of the one name or node that a query selects, if they fit its first page. From storage, every
+    /// kubelet's lists would read all pods and nodes.
+    async fn list_by_index(
+        &self,
+        resource: &Resource,
+        query: &ListQuery,
+    ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
+        let (key, node) = (single_key(resource, &query.selector), query.selector.node(resource));
+        let lookup = key.as_deref().map(Lookup::Key).or(node.map(Lookup::Node));
+        let Some(lookup) = lookup.filter(|_| query.after.is_empty()) else { return Ok(None) };
+        let Some(cache) = self.caches.filled(resource) else { return Ok(None) };
+        let revision = match query.version {
+            ResourceVersionMatch::Exact(_) => return Ok(None),
+            ResourceVersionMatch::Any => 1,
+            ResourceVersionMatch::NotOlderThan(revision) => revision,
+            ResourceVersionMatch::Newest => self.storage.revision().await?,
+        };
+        Ok(cache.look_up(revision, lookup).await.filter(|(objects, _)| {
+            let bytes: usize = objects.iter().map(|object| object.bytes()).sum();
+            query.limit == 0 || (objects.len() < query.limit && bytes < RESPONSES.size() / PAGE_DIVISOR)
+        }))
+    }
+
     /// The unfiltered items from the watch cache, if it can serve the query.
     async fn list_from_cache(
         &self,
         resource: &Arc<Resource>,
         query: &ListQuery,
     ) -> Result<Option<(Vec<Arc<Stored>>, i64)>> {
+        if let Some(listed) = self.list_by_index(resource, query).await? {
+            return Ok(Some(listed));
+        }
         if query.limit > 0 || !query.after.is_empty() {
             return Ok(None);
         }
@@ -288,6 +322,12 @@ fn part_of(resource: &Resource, selector: &Selector) -> String {
         "" => String::new(),
         namespace => format!("{namespace}/"),
     }
+}
+
+/// The key of the only object that a selector can match.
+fn single_key(resource: &Resource, selector: &Selector) -> Option<String> {
+    let name = selector.name()?;
+    (!resource.namespaced || !selector.namespace.is_empty()).then(|| part_of(resource, selector) + name)
 }
 
 /// The namespace of a selector; empty for all.

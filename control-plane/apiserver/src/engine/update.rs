@@ -3,11 +3,14 @@
 //! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
 use serde_json::Value;
+use skiff_apimachinery::value::equal;
 use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_strategy::Decoded;
 
+use super::persist::{Attempt, Persisted, ResponseForm};
 use super::{
-    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, canonicalize, change, is_same, metadata,
+    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prepare,
     storage_prefix, storage_version, struct_size, subresource, validate,
 };
 use crate::admission::Operation;
@@ -31,14 +34,6 @@ const CREATED_ON_UPDATE: [&str; 10] = [
     "Service",
 ];
 
-/// The result of one update attempt.
-enum UpdateOutcome {
-    /// The response.
-    Done(Value),
-    /// A write conflict, with the current key-value.
-    Again(Option<KeyValue>),
-}
-
 impl Engine {
     /// Updates an object or a subresource; returns the result and whether it was created.
     ///
@@ -50,14 +45,28 @@ impl Engine {
         target: &Target,
         change: &Change,
     ) -> Result<(Value, bool)> {
+        let (updated, is_new) = self.update_persisted(ctx, target, change, ResponseForm::Object).await?;
+        Ok((updated.object, is_new))
+    }
+
+    /// The same, with the response's JSON.
+    pub(crate) async fn update_persisted(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+        form: ResponseForm,
+    ) -> Result<(Persisted, bool)> {
         let prefix = storage_prefix(&target.resource)?;
         let mut kv = self.storage.get(prefix, &target.key(), false).await?;
         for _ in 0..MAX_CONFLICT_RETRIES {
-            let Some(current) = &mut kv else { return self.create_on_update(ctx, target, change).await };
+            let Some(current) = &mut kv else {
+                return self.create_on_update(ctx, target, change, form).await;
+            };
             self.caches.to_served_version(&target.resource, [&mut *current]).await?;
-            match self.try_update(ctx, target, change, current).await? {
-                UpdateOutcome::Done(object) => return Ok((object, false)),
-                UpdateOutcome::Again(now) => kv = now,
+            match self.try_update(ctx, target, change, current, form).await? {
+                Attempt::Done(object) => return Ok((object, false)),
+                Attempt::Conflict(now) => kv = now,
             }
         }
         Err(Error::modified(&target.resource, &target.name))
@@ -69,7 +78,8 @@ impl Engine {
         ctx: &RequestContext,
         target: &Target,
         change: &Change,
-    ) -> Result<(Value, bool)> {
+        form: ResponseForm,
+    ) -> Result<(Persisted, bool)> {
         let resource = &target.resource;
         // A request with a UID or resourceVersion precondition gets 404 instead.
         let is_unconditional = |new: &Value| {
@@ -95,7 +105,7 @@ impl Engine {
         // The name on the URL is the one that was authorized.
         check_name(target, &new)?;
         self.admission.authorize_create(ctx, target).await?;
-        let made = self.create_named(ctx, resource, &target.namespace, new, applied).await?;
+        let made = self.create_named(ctx, resource, &target.namespace, new, applied, form).await?;
         Ok((made, true))
     }
 
@@ -105,7 +115,8 @@ impl Engine {
         target: &Target,
         change: &Change,
         kv: &KeyValue,
-    ) -> Result<UpdateOutcome> {
+        form: ResponseForm,
+    ) -> Result<Attempt> {
         let resource = &target.resource;
         change.check_current(target, kv)?;
         self.wait_for_decoded(resource, std::slice::from_ref(kv)).await;
@@ -115,18 +126,10 @@ impl Engine {
             Some(SubresourceKind::Scale) => self.scaled(ctx, target, change, &live).await?,
             _ => self.admitted(ctx, target, change, &live).await?,
         };
-        if resource.prepare_for_update(&mut new, &live, subresource) {
-            new = normalize(new, &*resource.schema()?)?;
-        }
-        canonicalize(resource, &mut new)?;
-        // Neither scheduling nor the pruning in a status update is a change that `observedGeneration` follows.
-        if resource.strategy.counted
-            && !matches!(subresource, Some(SubresourceKind::Binding | SubresourceKind::Status))
-        {
-            metadata::update_generation(&mut new, &live)?;
-        }
+        let mut decoded = prepare(ctx, target, &mut new, Some(&live))?;
         let allocated = self.allocate(ctx, target, &mut new, Some(&live)).await?;
-        if let Err(error) = self.validate_update(ctx, target, &new, &live).await {
+        let is_canonical = resource.is_canonical(&new, subresource, &mut decoded);
+        if let Err(error) = self.validate_update(ctx, target, &new, &live, decoded).await {
             self.roll_back(&allocated).await;
             return Err(error);
         }
@@ -136,21 +139,24 @@ impl Engine {
         let tried = match is_unchanged {
             true => {
                 drop(new);
-                Ok(UpdateOutcome::Done(target.view(&live)))
+                Ok(Attempt::Done(target.view(&live).into()))
             }
             false => {
-                // The watch cache decodes the result meanwhile, and only a Service has allocations to release.
-                if resource.builtin() != "Service" {
+                // The watch cache may decode the result meanwhile, and only a Service has allocations to release.
+                let form = if resource.builtin() == "Service" {
+                    ResponseForm::Object
+                } else {
                     live = Value::Null;
-                }
-                self.write(ctx, target, new, kv).await
+                    form
+                };
+                self.write(ctx, target, new, kv, is_canonical, form).await
             }
         };
         match &tried {
             // After a timeout the update may have been committed and use its allocations.
-            Ok(UpdateOutcome::Again(_)) => self.roll_back(&allocated).await,
+            Ok(Attempt::Conflict(_)) => self.roll_back(&allocated).await,
             Err(error) if error.code() < 500 => self.roll_back(&allocated).await,
-            Ok(UpdateOutcome::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(now)).await,
+            Ok(Attempt::Done(now)) if !ctx.dry_run => self.release(target, &live, Some(&now.object)).await,
             _ => {}
         }
         tried
@@ -178,7 +184,16 @@ impl Engine {
         metadata::preserve_immutable(&mut new, live)?;
         let schema = &resource.schema()?;
         struct_size::check(resource, schema, &new, live)?;
-        let mut new = defaulted(target, new, schema)?;
+        let is_spec_final = match part {
+            Some(part) => part.part == SubresourceKind::Status && resource.custom.is_none(),
+            // The result of a patch is normalized, and no default of a pod's spec depends on its metadata.
+            None => {
+                matches!(change, Change::Json(_) | Change::Merge(_) | Change::Strategic(_))
+                    && resource.builtin() == "Pod"
+                    && equal(&new["spec"], &live["spec"])
+            }
+        };
+        let mut new = defaulted(target, new, schema, is_spec_final)?;
         // A Binding was admitted as such, and has no field manager.
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
             return Ok(new);
@@ -224,8 +239,9 @@ impl Engine {
         target: &Target,
         new: &Value,
         live: &Value,
+        decoded: Decoded,
     ) -> Result<()> {
-        validate(ctx, target, new, Some(live))?;
+        validate(ctx, target, new, Some(live), decoded)?;
         match target.part.as_ref().map(|part| part.part) {
             Some(SubresourceKind::Binding) => Ok(()),
             Some(SubresourceKind::Scale) => {
@@ -243,43 +259,30 @@ impl Engine {
         target: &Target,
         new: Value,
         kv: &KeyValue,
-    ) -> Result<UpdateOutcome> {
+        is_canonical: bool,
+        form: ResponseForm,
+    ) -> Result<Attempt> {
         let resource = &target.resource;
         let goes = should_delete_during_update(&new, target);
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
-            return Ok(UpdateOutcome::Done(target.view_owned(subresource::to_response(
-                resource,
-                stored,
-                Some(kv.mod_revision),
-            )?)));
+            return Persisted::new(target, stored, Some(kv.mod_revision)).map(Attempt::Done);
         }
-        let (prefix, key, at) = (storage_prefix(resource)?, target.key(), kv.mod_revision);
-        let outcome = match goes {
-            true => self.storage.delete(prefix, &key, at).await?,
-            false => {
-                let lease = self.lease(resource).await?;
-                let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
-                self.caches.check_capacity(&target.namespace, text.len().saturating_sub(kv.value.len()))?;
-                self.storage.put(prefix, &key, at, text, lease).await?
-            }
-        };
-        Ok(match outcome {
-            Outcome::Done(revision) => UpdateOutcome::Done(target.view_owned(subresource::to_response(
-                resource,
-                stored,
-                Some(revision),
-            )?)),
-            Outcome::Changed(now) => UpdateOutcome::Again(now),
+        if !goes {
+            return self.persist(target, stored, Some(kv), is_canonical, form).await;
+        }
+        Ok(match self.storage.delete(storage_prefix(resource)?, &target.key(), kv.mod_revision).await? {
+            Outcome::Done(revision) => Attempt::Done(Persisted::new(target, stored, Some(revision))?),
+            Outcome::Changed(now) => Attempt::Conflict(now),
         })
     }
 }
 
-/// Sets defaults and normalizes. Status updates and Bindings bring a stored spec, which needs less of both.
-fn defaulted(target: &Target, mut new: Value, schema: &Schema) -> Result<Value> {
+/// Sets defaults and normalizes. A final spec needs neither, and that of a Binding has its defaults.
+fn defaulted(target: &Target, mut new: Value, schema: &Schema, is_spec_final: bool) -> Result<Value> {
     let mut stored_spec = None;
     match target.part.as_ref().map(|part| part.part) {
-        Some(SubresourceKind::Status) if target.resource.custom.is_none() => {
+        _ if is_spec_final => {
             target.resource.set_status_defaults(&mut new);
             stored_spec = new.get_mut("spec").and_then(Value::as_object_mut).map(std::mem::take);
         }

@@ -7,6 +7,7 @@ use crate::types::{Either, Field, List, Object, Part, Presence, Scalar, Type};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
+use skiff_apimachinery::value::get;
 
 /// A value that does not fit its schema; where, and what it should be.
 pub(super) type Unfit = String;
@@ -25,13 +26,17 @@ fn parts(
     object: &Object,
     parts: &[Part],
 ) -> Result<(), Unfit> {
+    // Most fields of a struct are unset, and most of those have a name whose length no key has.
+    let length_bit = |name: &str| 1_u64 << (name.len() % 64);
+    let lengths = fields.keys().fold(0_u64, |lengths, name| lengths | length_bit(name));
     for part in parts {
         match part {
             Part::Embedded(tag, parts) => out.message(*tag, |out| self::parts(out, fields, object, parts))?,
             Part::Field(tag, at) => {
                 let field = &object.fields[*at];
-                self::field(out, *tag, field, fields.get(&field.name))
-                    .map_err(|unfit| below(&field.name, unfit))?;
+                let value =
+                    if lengths & length_bit(&field.name) == 0 { None } else { get(fields, &field.name) };
+                self::field(out, *tag, field, value).map_err(|unfit| below(&field.name, unfit))?;
             }
         }
     }
@@ -72,8 +77,13 @@ fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unf
 /// JSON as Go writes it, with HTML's special characters escaped. Upstream's controllers compare the data of
 /// ControllerRevisions with their own encoding byte by byte.
 fn raw_json(value: &Value) -> String {
-    let mut escaped = String::new();
-    for c in value.to_string().chars() {
+    // `Display` gives the same more slowly, and a `Value` always serializes.
+    let text = serde_json::to_string(value).unwrap_or_default();
+    if text.bytes().all(|byte| byte.is_ascii() && !matches!(byte, b'<' | b'>' | b'&')) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
         match c {
             '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
                 escaped.push_str(&format!("\\u{:04x}", u32::from(c)))

@@ -9,6 +9,8 @@ mod foreign;
 mod hooks;
 mod leases;
 mod loaders;
+mod optimistic;
+mod polling;
 mod resurrection;
 mod sessions;
 mod takeover;

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use skiff_test_support::hosts::done;
+use skiff_testbed::measure::memory;
 use skiff_testbed::{BUSYBOX, Host};
 
 use super::Flags;
@@ -13,10 +14,12 @@ const JSON: &str = "/run/bench-cluster.json";
 pub(super) struct ControlPlane {
     pub(super) creations: f64,
     pub(super) patches: f64,
+    pub(super) status_updates: Option<f64>,
     pub(super) gets: f64,
     /// A Deployment's pods, created and bound.
     pub(super) replicas: f64,
     pub(super) idle_mib: f64,
+    pub(super) idle_anonymous_mib: f64,
     pub(super) end_mib: f64,
 }
 
@@ -66,6 +69,8 @@ fn run(flags: &Flags, host: &Host, kubeconfig: &str, arguments: &str) -> Results
         "--pending=0",
         "--watchers=0",
     ]);
+    command.args(flags.protobuf.then_some("--protobuf"));
+    command.args(flags.status_updates.then_some("--status-updates"));
     done(command.args(arguments.split(' '))).unwrap_or_else(|error| panic!("{error}"));
     serde_json::from_str(&host.read(JSON).expect("the results")).expect("the results are JSON")
 }
@@ -73,6 +78,7 @@ fn run(flags: &Flags, host: &Host, kubeconfig: &str, arguments: &str) -> Results
 /// `pids` are the control plane's processes on the host.
 pub(super) fn control_plane(flags: &Flags, host: &Host, kubeconfig: &str, pids: &[u32]) -> ControlPlane {
     let Flags { pods, nodes, clients, .. } = flags;
+    let idle_anonymous_mib: f64 = pids.iter().map(|pid| memory(host, *pid).anonymous_mib).sum();
     let pids = pids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
     let arguments =
         format!("--pods={pods} --replicas={pods} --nodes={nodes} --clients={clients} --pid={pids}");
@@ -81,9 +87,11 @@ pub(super) fn control_plane(flags: &Flags, host: &Host, kubeconfig: &str, pids: 
     ControlPlane {
         creations: rate("create"),
         patches: rate("patch"),
+        status_updates: flags.status_updates.then(|| rate("status")),
         gets: rate("get"),
         replicas: rate("replica"),
         idle_mib: results.figure("memory at the beginning"),
+        idle_anonymous_mib,
         end_mib: results.figure("memory at the end"),
     }
 }
