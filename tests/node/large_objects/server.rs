@@ -22,7 +22,7 @@ const MAX_PERIODS: usize = 360;
 const NOT_FINAL: [&str; 4] =
     ["DNSConfigForming", "FailedScheduling", "FailedToRetrieveImagePullSecret", "SandboxMetadataTruncated"];
 
-/// CPU seconds of Skiff and of the tools that it ran, and the rise of its anonymous memory.
+/// CPU seconds of Skiff, containerd and the tools that they ran, and the rise of Skiff's anonymous memory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
     pub(super) seconds: f64,
@@ -189,7 +189,8 @@ impl Server {
     }
 
     fn cpu_seconds(&self) -> f64 {
-        cpu_seconds(&self.cluster.server().host, self.cluster.server().pid())
+        let node = self.cluster.server();
+        cpu_seconds(&node.host, node.pid()) + cpu_seconds(&node.host, node.containerd().pid)
     }
 
     /// Whether a thread runs, or waits for a CPU or a disk. On a busy machine, little CPU time says nothing.
