@@ -11,35 +11,13 @@ use std::time::SystemTime;
 
 use http::HeaderMap;
 use skiff_tracing::TraceParent;
+pub use skiff_tracing::otlp::Span;
 use tonic::Code;
 
 /// Takes spans that have ended; must not block.
 pub trait Spans: Send + Sync + 'static {
     /// Takes a span, or drops it.
     fn take(&self, span: Span);
-}
-
-/// A request, from its first byte to its last.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Span {
-    /// The trace it belongs to.
-    pub trace_id: [u8; 16],
-    /// Its own id.
-    pub span_id: [u8; 8],
-    /// The span of the client it belongs under, if it told one.
-    pub parent_id: Option<[u8; 8]>,
-    /// gRPC service.
-    pub service: &'static str,
-    /// gRPC method.
-    pub method: &'static str,
-    /// When the request came.
-    pub start: SystemTime,
-    /// When its answer was sent.
-    pub end: SystemTime,
-    /// How it ended.
-    pub code: Code,
-    /// Who asked.
-    pub remote: Option<SocketAddr>,
 }
 
 /// Which requests leave a span, and who takes them.

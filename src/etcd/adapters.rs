@@ -43,7 +43,6 @@ struct OtlpSpans(otlp::Queue);
 
 impl Spans for OtlpSpans {
     fn take(&self, span: Span) {
-        let Span { trace_id, span_id, parent_id, service, method, start, end, code, remote } = span;
-        self.0.push(otlp::Span { trace_id, span_id, parent_id, service, method, start, end, code, remote });
+        self.0.push(span);
     }
 }

@@ -63,7 +63,7 @@ fn counter(name: &str, help: &str) -> IntCounter {
 }
 
 /// A finished gRPC server call.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Span {
     /// The trace ID.
     pub trace_id: [u8; 16],
