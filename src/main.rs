@@ -18,7 +18,6 @@ mod certificate;
 mod check_config;
 mod cli;
 mod cluster;
-mod command_line;
 mod component_args;
 mod config;
 mod datastore;
@@ -123,7 +122,7 @@ fn main() -> ExitCode {
 
 /// Runs one of Skiff's own commands.
 fn start(run: Run, arguments: std::vec::IntoIter<String>) -> ExitCode {
-    if let Err(error) = command_line::hide_secrets() {
+    if let Err(error) = skiff_flags::proctitle::hide_secrets() {
         eprintln!("skiff: failed to remove the secrets among the flags from the process list: {error}");
     }
     run(arguments)

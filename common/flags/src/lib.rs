@@ -13,6 +13,7 @@ pub mod k3s;
 mod layer_files;
 mod layers;
 mod nearest;
+pub mod proctitle;
 mod settings;
 pub mod value;
 

@@ -15,7 +15,10 @@ const PUBLIC: [&str; 2] = ["initial-cluster-token", "auth-token"];
 const ARG_START: usize = 45;
 
 /// Overwrites the secrets with asterisks. `std::env::args` has those from then on.
-pub(crate) fn hide_secrets() -> io::Result<()> {
+///
+/// # Errors
+/// The arguments cannot be found or written through `/proc/self`.
+pub fn hide_secrets() -> io::Result<()> {
     let mut line = Vec::new();
     for argument in std::env::args_os() {
         line.extend(argument.as_encoded_bytes());
