@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use skiff_files::ignore_not_found;
 use skiff_kube::core::Pod;
 use skiff_kube::{Object, jiff};
 use tokio::time::sleep;
@@ -30,11 +31,6 @@ pub(crate) fn link(config: &Config, pod: &Pod, container: &str, id: &str) -> Pat
     config.container_logs_dir.join(format!("{}.log", &name[..name.floor_char_boundary(NAME_MAX - 4)]))
 }
 
-/// What was to be removed is gone, whoever removed it.
-pub(crate) fn gone(removed: io::Result<()>) -> io::Result<()> {
-    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
 /// The rotated files of a log, oldest first.
 fn rotated(log: &Path) -> Vec<PathBuf> {
     let (Some(dir), Some(name)) = (log.parent(), log.file_name()) else { return Vec::new() };
@@ -49,7 +45,11 @@ fn rotated(log: &Path) -> Vec<PathBuf> {
 /// Removes one log with its rotated files and its link. It blocks.
 pub(crate) fn remove(log: &Path, link: &Path) -> io::Result<()> {
     let files = rotated(log);
-    files.iter().map(PathBuf::as_path).chain([link, log]).try_for_each(|file| gone(fs::remove_file(file)))
+    files
+        .iter()
+        .map(PathBuf::as_path)
+        .chain([link, log])
+        .try_for_each(|file| ignore_not_found(fs::remove_file(file)))
 }
 
 /// Removes all logs of a pod with their links. It blocks.
@@ -59,10 +59,10 @@ pub(crate) fn remove_pod(config: &Config, uid: &str) -> io::Result<()> {
     for dir in entries(&config.pod_logs_dir).filter(|dir| dir.to_string_lossy().ends_with(&suffix)) {
         for link in entries(&config.container_logs_dir) {
             if fs::read_link(&link).is_ok_and(|log| log.starts_with(&dir)) {
-                gone(fs::remove_file(link))?;
+                ignore_not_found(fs::remove_file(link))?;
             }
         }
-        gone(fs::remove_dir_all(dir))?;
+        ignore_not_found(fs::remove_dir_all(dir))?;
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn set_aside(log: &Path, files: usize) -> io::Result<Option<PathBuf>> {
     }
     let old = rotated(log);
     for file in &old[..old.len().saturating_sub(files.saturating_sub(2))] {
-        gone(fs::remove_file(file))?;
+        ignore_not_found(fs::remove_file(file))?;
     }
     let aside =
         PathBuf::from(format!("{}.{}", log.display(), jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S")));

@@ -18,6 +18,18 @@ pub fn parse(text: &[u8], meter: &Meter) -> Result<Value, serde_json::Error> {
     Ok(node.into_value())
 }
 
+/// Removes the fields that are null, at any depth: Go decodes them as it does absent ones.
+pub fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}
+
 /// Reads a value that lies within `depth` others.
 #[derive(Clone, Copy)]
 pub(crate) struct Metered<'a> {

@@ -39,6 +39,14 @@ pub async fn blocking_io<T: Send + 'static>(
     spawn_blocking(work).await?
 }
 
+/// Counts `NotFound` as success, as for the removal of what is gone already.
+///
+/// # Errors
+/// Any other error.
+pub fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
 /// The directory that a file is in. The parent of a bare name is empty, and cannot be opened.
 pub fn parent_dir(file: &Path) -> &Path {
     file.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
@@ -77,10 +85,7 @@ fn temporary_path(path: &Path) -> PathBuf {
 fn write_temporary(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let temporary = temporary_path(path);
     // A leftover of a killed process may have a different mode.
-    match fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    ignore_not_found(fs::remove_file(&temporary))?;
     let mut file = File::options().write(true).create_new(true).mode(mode).open(temporary)?;
     file.write_all(bytes)?;
     file.sync_all()

@@ -74,6 +74,11 @@ pub trait Object: Resource + Metadata<Ty = ObjectMeta> + Clone + Send + Sync + '
         self.meta().deletion_timestamp.is_some()
     }
 
+    /// Whether it has this finalizer.
+    fn has_finalizer(&self, name: &str) -> bool {
+        self.meta().finalizers.iter().flatten().any(|finalizer| finalizer == name)
+    }
+
     /// Its namespace and name.
     fn key(&self) -> ObjectKey {
         ObjectKey::new(self.namespace(), self.name())

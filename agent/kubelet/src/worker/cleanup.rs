@@ -56,8 +56,11 @@ impl Worker {
                 let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
                 let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));
                 let message = termination_log(config, &self.handle.uid, run.name(), run.attempt());
-                blocking(move || logs::remove(&log, &link).and(logs::gone(std::fs::remove_file(message))))
-                    .await?;
+                blocking(move || {
+                    logs::remove(&log, &link)
+                        .and(skiff_files::ignore_not_found(std::fs::remove_file(message)))
+                })
+                .await?;
             }
             self.view.instances.remove(at);
         }

@@ -11,6 +11,7 @@ use netlink_packet_netfilter::nftables::{
     SetElementMessage, SetMessage, TableAttribute, TableMessage,
 };
 use rtnetlink::packet_core::NlasIterator;
+use skiff_files::ignore_not_found;
 use skiff_nftables::Family;
 use skiff_nftables::netlink::{NLM_F_DUMP, Socket};
 
@@ -147,9 +148,11 @@ impl Reader {
         let attributes = vec![SetElementList::Table(TABLE.to_owned()), SetElementList::Set(set.to_string())];
         let request = NfTablesMessage::GetSetElement(SetElementMessage { attributes });
         let path = [NFTA_SET_ELEM_LIST_ELEMENTS, NFTA_LIST_ELEM, NFTA_SET_ELEM_KEY, NFTA_DATA_VALUE];
-        absent_is_empty(self.socket.request(NLM_F_DUMP, netlink::netfilter(self.family, request), |answer| {
-            descend(answer.get(HEADERS..).unwrap_or_default(), &path, &mut visit)
-        }))
+        ignore_not_found(self.socket.request(
+            NLM_F_DUMP,
+            netlink::netfilter(self.family, request),
+            |answer| descend(answer.get(HEADERS..).unwrap_or_default(), &path, &mut visit),
+        ))
     }
 
     fn each(
@@ -159,16 +162,12 @@ impl Reader {
         mut visit: impl FnMut(NfTablesMessage),
     ) -> io::Result<()> {
         let request = netlink::netfilter(self.family, request);
-        absent_is_empty(self.socket.each(flags, request, |answer| {
+        ignore_not_found(self.socket.each(flags, request, |answer| {
             if let NetfilterMessageInner::NfTables(answer) = answer.inner {
                 visit(answer);
             }
         }))
     }
-}
-
-fn absent_is_empty(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// Visits the values at a path of nested attributes.

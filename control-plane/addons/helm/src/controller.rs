@@ -60,10 +60,6 @@ impl Inputs for CachedInputs<'_> {
     }
 }
 
-fn has_finalizer(chart: &HelmChart) -> bool {
-    chart.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER)
-}
-
 impl ChartController {
     pub(crate) fn new(client: &Arc<dyn Loopback>, options: Options) -> Result<ChartController, Error> {
         let crds = client.resource("apiextensions.k8s.io", "customresourcedefinitions");
@@ -203,9 +199,10 @@ impl Controller for ChartController {
             return self.clean_up(context, key).await.map(|()| None);
         };
         let is_foreign = chart.annotation(MANAGED_BY).is_some_and(|manager| manager != NAME);
-        let is_managed = !is_foreign && has_finalizer(&chart) && chart.annotation(UNMANAGED).is_none();
+        let is_managed =
+            !is_foreign && chart.has_finalizer(FINALIZER) && chart.annotation(UNMANAGED).is_none();
         self.protect(context, key, is_managed && chart.target_namespace() == chart.namespace()).await?;
-        if is_foreign || (chart.is_deleting() && !has_finalizer(&chart)) {
+        if is_foreign || (chart.is_deleting() && !chart.has_finalizer(FINALIZER)) {
             return Ok(None);
         }
         if chart.annotation(UNMANAGED).is_some() {
@@ -219,7 +216,7 @@ impl Controller for ChartController {
                 .get_or_insert_default()
                 .entry(MANAGED_BY.into())
                 .or_insert(NAME.into());
-            if !has_finalizer(chart) && !chart.is_deleting() {
+            if !chart.has_finalizer(FINALIZER) && !chart.is_deleting() {
                 chart.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
             }
             Ok(())

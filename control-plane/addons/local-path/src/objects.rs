@@ -20,15 +20,11 @@ const CLAIM_FINALIZER: &str = "local-path.skiff.io/provisioning";
 /// The most pending nodes of a claim.
 pub(crate) const MAX_PENDING: usize = 16;
 
-pub(crate) fn has_finalizer(object: &impl Object, finalizer: &str) -> bool {
-    object.meta().finalizers.iter().flatten().any(|name| name == finalizer)
-}
-
 /// Adds or removes a finalizer. None can be added to an object that is being deleted.
 pub(crate) fn set_finalizer(object: &mut impl Object, finalizer: &str, wanted: bool) {
     if !wanted {
         object.metadata_mut().finalizers.iter_mut().for_each(|all| all.retain(|name| name != finalizer));
-    } else if !object.is_deleting() && !has_finalizer(object, finalizer) {
+    } else if !object.is_deleting() && !object.has_finalizer(finalizer) {
         object.metadata_mut().finalizers.get_or_insert_default().push(finalizer.to_owned());
     }
 }
@@ -62,7 +58,7 @@ pub(crate) fn has_grown(claim: &PersistentVolumeClaim) -> bool {
 }
 
 pub(crate) fn is_pending(claim: &PersistentVolumeClaim) -> bool {
-    has_finalizer(claim, CLAIM_FINALIZER) || claim.annotation(PENDING_NODES).is_some()
+    claim.has_finalizer(CLAIM_FINALIZER) || claim.annotation(PENDING_NODES).is_some()
 }
 
 pub(crate) fn pending_nodes(claim: &PersistentVolumeClaim) -> Vec<String> {
@@ -105,7 +101,7 @@ fn has_claim(volume: &PersistentVolume) -> bool {
 
 /// Whether a volume should have [`VOLUME_FINALIZER`]. Those of the real provisioner never get it.
 pub(crate) fn wants_finalizer(volume: &PersistentVolume) -> bool {
-    let present = has_finalizer(volume, VOLUME_FINALIZER);
+    let present = volume.has_finalizer(VOLUME_FINALIZER);
     has_delete_policy(volume)
         && match volume.is_deleting() {
             true => present && has_claim(volume),

@@ -17,7 +17,7 @@ use crate::{keep, teardown};
 pub(crate) fn volume_has_work(volume: &PersistentVolume) -> bool {
     objects::is_provisioned(volume)
         && (objects::is_reclaimable(volume)
-            || objects::wants_finalizer(volume) != objects::has_finalizer(volume, VOLUME_FINALIZER))
+            || objects::wants_finalizer(volume) != volume.has_finalizer(VOLUME_FINALIZER))
 }
 
 impl Provisioner {

@@ -20,13 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest grace period that a tenant's pod gets.
 const MAX_GRACE_SECONDS: i64 = 30;
 
-fn has_finalizer(cluster: &Cluster) -> bool {
-    cluster.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == FINALIZER)
-}
-
 pub(super) async fn add(host: &Host, cluster: &Cluster) -> Result<Cluster, Error> {
     modify(&host.client, cluster, "", |cluster| {
-        if !has_finalizer(cluster) {
+        if !cluster.has_finalizer(FINALIZER) {
             cluster.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
         }
     })
@@ -46,7 +42,7 @@ async fn delete_all<K: Object>(host: &Host, cluster: &Cluster) -> Result<Vec<K>,
 }
 
 pub(super) async fn finalize(host: &Host, cluster: &Cluster) -> Reconciled {
-    if !has_finalizer(cluster) {
+    if !cluster.has_finalizer(FINALIZER) {
         return Ok(None);
     }
     let keeps_data = cluster.annotation(KEEP_DATA).is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -109,7 +105,7 @@ pub(super) async fn finalize(host: &Host, cluster: &Cluster) -> Reconciled {
 /// Whether it was deleted with `--cascade=orphan`. The garbage collector removes that finalizer only after the
 /// dependents' ownerReferences.
 async fn is_orphaning(host: &Host, cluster: &Cluster) -> Result<bool, Error> {
-    if cluster.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == "orphan") {
+    if cluster.has_finalizer("orphan") {
         return Ok(true);
     }
     let states = host.api::<ConfigMap>(cluster.namespace());

@@ -98,7 +98,7 @@ impl<K: Copied> Syncer<K> {
                 return finalize(context, &*inner, finalizer).await.map(|()| None);
             }
             let is_copied = !candidates.is_empty() || copy.is_some();
-            if is_copied && !inner.meta().finalizers.iter().flatten().any(|name| name == finalizer) {
+            if is_copied && !inner.has_finalizer(finalizer) {
                 let add = |inner: &mut K| {
                     inner.metadata_mut().finalizers.get_or_insert_default().push(finalizer.to_owned());
                 };

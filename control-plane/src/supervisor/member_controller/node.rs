@@ -36,10 +36,6 @@ pub(super) fn may_name_a_member(json: &[u8]) -> bool {
     std::str::from_utf8(json).is_ok_and(|json| json.contains(ANNOTATION_PREFIX))
 }
 
-fn has_finalizer(node: &Node) -> bool {
-    node.metadata.finalizers.iter().flatten().any(|name| name == FINALIZER)
-}
-
 fn is_annotated(node: &Node) -> bool {
     node.annotation(REMOVE).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
@@ -47,7 +43,7 @@ fn is_annotated(node: &Node) -> bool {
 /// Whether its server is to be removed. A request is for the member that the Node names: one that has joined since,
 /// or after a restore, stays.
 pub(super) fn requests_removal(node: &Node, membership: Membership<'_>) -> bool {
-    let is_deleted = node.is_deleting() && has_finalizer(node);
+    let is_deleted = node.is_deleting() && node.has_finalizer(FINALIZER);
     match membership {
         Membership::Unrelated => is_deleted,
         Membership::Unjoined => is_deleted || is_annotated(node) && node.annotation(NAME).is_some(),
@@ -64,7 +60,7 @@ pub(super) fn set_finalizers(node: &mut Node, is_needed: bool) {
         if let Some(finalizers) = &mut node.metadata.finalizers {
             finalizers.retain(|name| name != FINALIZER && name != K3S_NODE_FINALIZER);
         }
-    } else if is_needed && !has_finalizer(node) {
+    } else if is_needed && !node.has_finalizer(FINALIZER) {
         node.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
     }
 }

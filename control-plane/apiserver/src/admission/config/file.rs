@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use skiff_apimachinery::json::remove_nulls;
 use skiff_schema::decode::Document;
 
 use super::{AdmissionConfigError, Plugin};
@@ -147,17 +148,5 @@ impl Section {
             serde_path_to_error::deserialize(Value::Object(fields)).map_err(|error| self.invalid(error))?;
         config.check().map_err(|invalid| self.invalid(invalid))?;
         Ok(config)
-    }
-}
-
-/// A key without a value is treated as absent.
-fn remove_nulls(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(remove_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
-        _ => {}
     }
 }

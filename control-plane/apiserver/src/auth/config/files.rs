@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use skiff_apimachinery::json::remove_nulls;
 use skiff_apimachinery::text;
 use skiff_schema::decode::Document;
 
@@ -34,7 +34,7 @@ pub(in crate::auth) fn decode<T: DeserializeOwned>(path: &Path, text: &str) -> R
     if !value.is_object() {
         return Err(ConfigError::malformed(path, "expected a YAML mapping"));
     }
-    drop_nulls(&mut value);
+    remove_nulls(&mut value);
     serde_path_to_error::deserialize(value).map_err(|error| {
         let why = error.inner().to_string();
         // serde quotes a value of the wrong type, which may be a token.
@@ -44,15 +44,4 @@ pub(in crate::auth) fn decode<T: DeserializeOwned>(path: &Path, text: &str) -> R
         };
         ConfigError::malformed(path, format!("{}: {why}", error.path()))
     })
-}
-
-fn drop_nulls(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, field| !field.is_null());
-            fields.values_mut().for_each(drop_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
-        _ => {}
-    }
 }
