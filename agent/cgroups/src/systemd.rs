@@ -22,6 +22,19 @@ const MANAGER: [&str; 3] =
 /// One percent of a CPU.
 const QUOTA_STEP: u64 = QUOTA_PERIOD.unsigned_abs() / 100;
 
+/// A failed call. `busctl` prints the message of a D-Bus error, but not its name.
+enum CallError {
+    NoSuchUnit(Error),
+    Other(Error),
+}
+
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Error {
+        let (CallError::NoSuchUnit(error) | CallError::Other(error)) = error;
+        error
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Systemd {
     busctl: PathBuf,
@@ -71,8 +84,8 @@ impl Systemd {
     /// Queues the job that stops a slice and the scopes in it.
     pub(crate) fn stop(&self, name: &CgroupName) -> Result<(), Error> {
         match self.call("StopUnit", "ss", &name.slice(), "replace") {
-            Err(Error::Systemd { message, .. }) if message.contains("not loaded") => Ok(()),
-            result => result,
+            Ok(()) | Err(CallError::NoSuchUnit(_)) => Ok(()),
+            Err(CallError::Other(error)) => Err(error),
         }
     }
 
@@ -81,7 +94,13 @@ impl Systemd {
     }
 
     /// `arguments` follow the unit, and are words and numbers of our own.
-    fn call(&self, method: &'static str, signature: &str, unit: &str, arguments: &str) -> Result<(), Error> {
+    fn call(
+        &self,
+        method: &'static str,
+        signature: &str,
+        unit: &str,
+        arguments: &str,
+    ) -> Result<(), CallError> {
         let output = Command::new(&self.busctl)
             .args(["--system", &format!("--timeout={}", TIMEOUT.as_secs()), "call", "--"])
             .args(MANAGER)
@@ -96,7 +115,8 @@ impl Systemd {
             Ok(output) => format!("{} ({})", String::from_utf8_lossy(&output.stderr).trim(), output.status),
             Err(error) => format!("cannot run {}: {error}", self.busctl.display()),
         };
-        Err(Error::Systemd { method, unit: unit.to_owned(), message })
+        let kind = if message.contains("not loaded") { CallError::NoSuchUnit } else { CallError::Other };
+        Err(kind(Error::Systemd { method, unit: unit.to_owned(), message }))
     }
 }
 

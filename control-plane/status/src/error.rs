@@ -263,6 +263,11 @@ impl Error {
         self.0.code == 404
     }
 
+    /// Whether an object of that name exists already.
+    pub fn is_already_exists(&self) -> bool {
+        self.0.reason == "AlreadyExists"
+    }
+
     /// Its reason: `NotFound`, `Conflict`, ...
     pub fn reason(&self) -> &'static str {
         self.0.reason

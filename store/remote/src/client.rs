@@ -15,7 +15,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Request, Response, Status};
 
-use crate::error::error_of;
+use crate::error::{error_of, known};
 use crate::known::Known;
 use crate::options::Options;
 
@@ -188,8 +188,10 @@ impl Client {
             };
             let token = match answer {
                 Ok(answer) => Some(answer.into_inner().token),
-                Err(status) if status.message() == ApiError::AuthNotEnabled.text() => None,
-                Err(status) => return Err(error_of(&status)),
+                Err(status) => match known(status.message()) {
+                    Some(Error::Api(ApiError::AuthNotEnabled)) => None,
+                    _ => return Err(error_of(&status)),
+                },
             };
             let token = token.map(|token| token.parse());
             let token =
@@ -204,15 +206,17 @@ impl Client {
 /// Whether the request was rejected because we must re-authenticate.
 fn is_stale(status: &Status) -> bool {
     let errors = [ApiError::InvalidAuthToken, ApiError::AuthOldRevision, ApiError::UserEmpty];
-    errors.iter().any(|error| status.message() == error.text())
+    matches!(known(status.message()), Some(Error::Api(error)) if errors.contains(&error))
 }
 
 /// Whether the call can be retried: it was not processed, or is idempotent.
 fn may_repeat(status: &Status, ask: Ask) -> bool {
-    let untouched = is_unserved(status) || (ask.leader && status.message() == NodeError::NoLeader.text());
+    let error = known(status.message());
+    let untouched =
+        is_unserved(status) || (ask.leader && matches!(error, Some(Error::Node(NodeError::NoLeader))));
     let passes = match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Aborted | Code::Internal => true,
-        _ => status.message() == NodeError::TooManyRequests.text(),
+        _ => matches!(error, Some(Error::Node(NodeError::TooManyRequests))),
     };
     untouched || (ask.repeatable && passes)
 }

@@ -34,6 +34,22 @@ pub(super) struct Imported {
     pub(super) digest: String,
 }
 
+/// How ctr ended. Its exit code is the same for every failure.
+enum Exit {
+    Success(String),
+    NotFound(String),
+    Failed(String),
+}
+
+impl Exit {
+    fn output(self) -> Result<String, ImportError> {
+        match self {
+            Exit::Success(output) => Ok(output),
+            Exit::NotFound(cause) | Exit::Failed(cause) => Err(ImportError::Ctr(cause)),
+        }
+    }
+}
+
 impl Ctr {
     pub(super) fn new(setup: &Setup) -> Ctr {
         Ctr {
@@ -83,13 +99,17 @@ impl Ctr {
     /// Pins or unpins an image; one that is gone counts as unpinned.
     pub(super) async fn set_pinned(&self, name: &str, pinned: bool) -> Result<(), ImportError> {
         let label = format!("{PINNED}={}", if pinned { "pinned" } else { "" });
-        match self.run(&["label", "--", name, &label], Stdio::null(), TIMEOUT).await {
-            Err(ImportError::Ctr(message)) if !pinned && message.ends_with("not found") => Ok(()),
-            result => result.map(drop),
+        match self.execute(&["label", "--", name, &label], Stdio::null(), TIMEOUT).await? {
+            Exit::NotFound(_) if !pinned => Ok(()),
+            exit => exit.output().map(drop),
         }
     }
 
     async fn run(&self, args: &[&str], stdin: Stdio, timeout: Duration) -> Result<String, ImportError> {
+        self.execute(args, stdin, timeout).await?.output()
+    }
+
+    async fn execute(&self, args: &[&str], stdin: Stdio, timeout: Duration) -> Result<Exit, ImportError> {
         // The command holds our end of stdin: it must be dropped for a writer to notice that ctr has exited.
         let child = {
             let mut command = Command::new(&self.program);
@@ -100,14 +120,13 @@ impl Ctr {
         let output = tokio::time::timeout(timeout, child.wait_with_output()).await;
         let output = output.map_err(|_| ImportError::Timeout(timeout))?.map_err(ImportError::Spawn)?;
         if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(Exit::Success(String::from_utf8_lossy(&output.stdout).into_owned()));
         }
         let stderr = String::from_utf8_lossy(&output.stderr);
         let cause =
             stderr.lines().rfind(|line| !line.trim().is_empty()).map(|line| line.trim_start_matches("ctr: "));
-        Err(ImportError::Ctr(
-            cause.map_or_else(|| output.status.to_string(), |line| line.chars().take(500).collect()),
-        ))
+        let cause = cause.map_or_else(|| output.status.to_string(), |line| line.chars().take(500).collect());
+        Ok(if cause.ends_with("not found") { Exit::NotFound(cause) } else { Exit::Failed(cause) })
     }
 }
 

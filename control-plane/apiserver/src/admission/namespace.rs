@@ -99,7 +99,7 @@ impl AdmissionPlugin for NamespaceAutoProvision {
         }
         let namespace = json!({ "metadata": { "name": target.namespace } });
         match listers.client().create(namespaces, "", namespace).await {
-            Err(error) if error.reason() != "AlreadyExists" => Err(forbidden(target, error)),
+            Err(error) if !error.is_already_exists() => Err(forbidden(target, error)),
             _ => Ok(()),
         }
     }

@@ -53,7 +53,7 @@ impl Engine {
         loop {
             let may_retry = metadata::generate_name(&mut object)? && attempts < MAX_GENERATE_NAME_ATTEMPTS;
             match self.create_named(ctx, resource, namespace, object, false, form).await {
-                Err(error) if may_retry && error.reason() == "AlreadyExists" => attempts += 1,
+                Err(error) if may_retry && error.is_already_exists() => attempts += 1,
                 done => return done,
             }
             object = serde_json::from_slice(&original).map_err(Error::internal)?;
