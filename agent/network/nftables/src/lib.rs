@@ -67,6 +67,15 @@ impl Nft {
         command::run(&self.0, &["-f", "-"], script).await.map(drop)
     }
 
+    /// Lists a table, with numbers for names and without counters' values; `None` if it does not exist.
+    pub async fn list_table(&self, family: &str, name: &str) -> Result<Option<String>, CommandError> {
+        match self.run(&["--numeric", "--stateless", "list", "table", family, name]).await {
+            // nft has no exit code for ENOENT.
+            Err(CommandError::Failed { output, .. }) if output.contains("No such file") => Ok(None),
+            listing => listing.map(Some),
+        }
+    }
+
     /// What it prints for these arguments.
     pub async fn run(&self, args: &[&str]) -> Result<String, CommandError> {
         command::run(&self.0, args, "").await

@@ -1,6 +1,6 @@
 //! The table `inet skiff-policy` in the kernel. Every change is one transaction.
 
-use skiff_nftables::{CommandError, Nft, delete_table, netlink};
+use skiff_nftables::{Nft, delete_table, netlink};
 
 use crate::ruleset::Ruleset;
 use crate::{Error, blocking};
@@ -65,13 +65,10 @@ impl Table {
 
     async fn list(&mut self) -> Result<Option<Ruleset>, Error> {
         let nft = self.nft().await?;
-        match nft.run(&["--numeric", "--stateless", "list", "table", "inet", NAME]).await {
-            Ok(listing) => Ok(Ruleset::parse(&listing)),
-            Err(CommandError::Failed { output, .. }) if output.contains("No such file") => {
-                Ok(Some(Ruleset::default()))
-            }
-            Err(error) => Err(error.into()),
-        }
+        Ok(match nft.list_table("inet", NAME).await? {
+            Some(listing) => Ruleset::parse(&listing),
+            None => Some(Ruleset::default()),
+        })
     }
 
     /// Makes the table so; an empty ruleset deletes it. `verify` looks for changes by others first.
