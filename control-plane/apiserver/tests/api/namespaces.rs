@@ -68,7 +68,7 @@ async fn what_waits_in_a_namespace_keeps_nothing_else_there() {
 }
 
 #[tokio::test]
-async fn a_slow_deletion_spares_a_new_namespace_of_the_same_name() {
+async fn a_slow_deletion_delays_no_other_and_spares_a_new_namespace_of_the_same_name() {
     let server = Server::start().await;
     server.run();
     let create_reconciled = async |name: &str| {
@@ -103,13 +103,20 @@ async fn a_slow_deletion_spares_a_new_namespace_of_the_same_name() {
     server.delete(&path, json!({})).await.good();
     let resume = held.recv().await.unwrap();
 
+    create_reconciled("b").await;
+    server.delete(&format!("{NAMESPACES}/b"), json!({})).await.good();
+    while server.get(&format!("{NAMESPACES}/b")).await.code != 404 {}
+    assert!(!resume.is_closed() && held.is_empty(), "b waited for the webhook's timeout");
+
     // As another server does when it is done.
     server.put(&format!("{path}/finalize"), &json!({"metadata": {"name": "a"}})).await.good();
     let new = server.post(NAMESPACES, json!({"metadata": {"name": "a"}})).await.good();
     while server.post(&format!("{path}/secrets"), json!({"metadata": {"name": "new"}})).await.code == 403 {}
+    let account = format!("{path}/serviceaccounts/default");
+    server.delete(&account, json!({})).await.good();
     resume.send(()).unwrap();
-    // The controller takes one namespace at a time.
-    create_reconciled("b").await;
+    // The reconciles of one name take turns, so the deletion has ended when the account is back.
+    while server.get(&account).await.code == 404 {}
     server.get(&format!("{path}/secrets/new")).await.good();
     assert_eq!(server.get(&path).await.good(), new);
 }

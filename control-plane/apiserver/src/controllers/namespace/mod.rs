@@ -13,8 +13,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::stream::{FuturesUnordered, StreamExt};
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use self::remaining::RemainingContent;
@@ -32,6 +34,8 @@ use skiff_kube::recovery::recover;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The minimum and maximum backoff for requeued namespaces.
 const REQUEUE_DELAY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+/// Namespaces whose content is deleted at once. Upstream: `--concurrent-namespace-syncs`.
+const CONCURRENT_DELETIONS: usize = 10;
 /// The finalizer of a namespace whose content is to be deleted.
 const FINALIZER: &str = "kubernetes";
 /// Maximum objects listed to report what remains of a resource.
@@ -53,6 +57,12 @@ impl Terminating {
             false => Err(Error::modified(&self.target.resource, &self.target.name)),
         }
     }
+}
+
+/// Separate limits, so that no deletion delays the defaults of a new namespace.
+struct Workers {
+    defaults: Semaphore,
+    deletions: Semaphore,
 }
 
 /// The backoff shared by all requeued namespaces.
@@ -98,22 +108,31 @@ impl ApiServer {
         let maps = cache("configmaps")?;
         let mut written = maps.watch(maps.objects("").await?.1);
         let mut due: BTreeSet<String> = all.iter().map(|namespace| namespace.name().to_owned()).collect();
-        let mut waiting = BTreeSet::new();
+        let mut waiting = BTreeSet::<String>::new();
         let mut requeue = Requeue { pause: REQUEUE_DELAY.0, next: Instant::now() };
+        let workers =
+            Workers { defaults: Semaphore::new(1), deletions: Semaphore::new(CONCURRENT_DELETIONS) };
+        let mut reconciles = FuturesUnordered::new();
+        // As in a workqueue, a namespace that is due during its reconcile gets another one afterwards.
+        let (mut processing, mut dirty) = (BTreeSet::<String>::new(), BTreeSet::<String>::new());
         loop {
             for name in std::mem::take(&mut due) {
-                // One namespace that fails must not block the others.
-                let is_done = recover(self.reconcile_namespace(&name)).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, namespace = name, "failed to reconcile a namespace; requeued");
-                    false
-                });
-                if is_done {
-                    waiting.remove(&name);
-                } else if waiting.insert(name) {
-                    requeue.reset(waiting.len() == 1);
+                if processing.insert(name.clone()) {
+                    reconciles.push(self.process_namespace(name, &workers));
+                } else {
+                    dirty.insert(name);
                 }
             }
             tokio::select! {
+                Some((name, is_done)) = reconciles.next() => {
+                    processing.remove(&name);
+                    due.extend(dirty.take(&name));
+                    if is_done {
+                        waiting.remove(&name);
+                    } else if waiting.insert(name) {
+                        requeue.reset(waiting.len() == 1);
+                    }
+                }
                 batch = changes.next() => due.extend(changed(&batch?, false)),
                 batch = losses.next() => due.extend(changed(&batch?, true)),
                 batch = written.next() => due.extend(root_ca_changes(&batch?)),
@@ -124,30 +143,44 @@ impl ApiServer {
                     due.extend(namespaces.objects("").await?.0.iter().map(|one| one.name().to_owned()));
                 }
                 () = tokio::time::sleep_until(requeue.next), if !waiting.is_empty() => {
-                    due.extend(waiting.iter().cloned());
+                    due.extend(waiting.difference(&processing).cloned());
                     requeue.back_off();
                 }
             }
         }
     }
 
+    /// Returns the name, and false if it must be requeued. One namespace that fails must not block the others.
+    async fn process_namespace(&self, name: String, workers: &Workers) -> (String, bool) {
+        let is_done = recover(self.reconcile_namespace(&name, workers)).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, namespace = name.as_str(), "failed to reconcile a namespace; requeued");
+            false
+        });
+        (name, is_done)
+    }
+
     /// Reconciles a namespace; returns false if it must be requeued.
-    async fn reconcile_namespace(&self, name: &str) -> Result<bool> {
+    ///
+    /// The steps are boxed, since all namespaces may wait here for a worker at once.
+    async fn reconcile_namespace(&self, name: &str, workers: &Workers) -> Result<bool> {
+        let worker = workers.defaults.acquire().await;
         let namespace = self.target("", "namespaces", "", name)?;
-        let found = match self.engine.get(&namespace, false).await {
+        let found = match self.engine.get(&namespace, false).boxed().await {
             Err(error) if error.is_not_found() => return Ok(true),
             found => found?.value()?,
         };
-        let done = match object::at(&found, "metadata.deletionTimestamp") {
-            Some(_) => self.delete_namespace_content(&namespace, &found).await,
-            None => self.ensure_namespace_defaults(name).await.map(|()| true),
+        let is_terminating = object::at(&found, "metadata.deletionTimestamp").is_some();
+        let done = if is_terminating {
+            drop(worker);
+            let _worker = workers.deletions.acquire().await;
+            self.delete_namespace_content(&namespace, &found).boxed().await
+        } else {
+            self.ensure_namespace_defaults(name).boxed().await.map(|()| true)
         };
         match done {
             // It has begun terminating, or the write conflicted: a watch event follows. A terminating namespace is
             // requeued until it is gone.
-            Err(error) if matches!(error.code(), 403 | 404 | 409) => {
-                Ok(object::at(&found, "metadata.deletionTimestamp").is_none())
-            }
+            Err(error) if matches!(error.code(), 403 | 404 | 409) => Ok(!is_terminating),
             done => done,
         }
     }
