@@ -67,9 +67,9 @@ impl Constraint {
 
     /// The matching pods in each domain. A node counts if it has the keys of all constraints of this kind, and the
     /// inclusion policies admit it.
-    fn count(&self, pod: &PodInfo, cache: &Cache) -> DomainCounts {
+    fn count<'a>(&self, pod: &PodInfo, nodes: impl Iterator<Item = &'a NodeInfo>) -> DomainCounts {
         let mut counts = DomainCounts::new();
-        for node in cache.nodes() {
+        for node in nodes {
             if has_topology_keys(pod, node, self.required)
                 && (!self.honors_node_affinity || pod.required_node_affinity.matches(node))
                 && (!self.honors_taints || tainttoleration::filter(pod, node).is_ok())
@@ -122,7 +122,7 @@ impl<'a> PodTopologySpread<'a> {
     pub(crate) fn new(pod: &'a PodInfo, cache: &Cache) -> Self {
         let required =
             pod.spread_constraints.iter().filter(|constraint| constraint.required).map(|constraint| {
-                let counts = constraint.count(pod, cache);
+                let counts = constraint.count(pod, cache.nodes());
                 let mut sorted: Vec<i64> = counts.values().copied().collect();
                 sorted.sort_unstable();
                 Required {
@@ -193,9 +193,11 @@ fn preferred_sums(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<O
     let mut sums: Vec<Option<f64>> =
         feasible.iter().map(|node| has_topology_keys(pod, node, false).then_some(0.0)).collect();
     for constraint in pod.spread_constraints.iter().filter(|constraint| !constraint.required) {
-        let (key, counts) = (constraint.topology_key.as_str(), constraint.count(pod, cache));
+        let key = constraint.topology_key.as_str();
         let scored = feasible.iter().zip(&sums).filter(|(_, sum)| sum.is_some());
         let domains: HashSet<_> = scored.map(|(node, _)| node.label(key)).collect();
+        // Only the scored domains: by hostname, they have a small part of a large cluster's pods.
+        let counts = constraint.count(pod, cache.nodes().filter(|node| domains.contains(&node.label(key))));
         let score = scorer(domains.len(), constraint.max_skew);
         for (node, sum) in feasible.iter().zip(&mut sums) {
             if let (Some(domain), Some(sum)) = (node.label(key), sum) {

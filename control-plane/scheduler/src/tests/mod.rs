@@ -257,6 +257,19 @@ fn spread_with(fields: Value) -> Value {
     json!({ "priority": 1, "topologySpreadConstraints": [constraint] })
 }
 
+#[test]
+fn preferred_spread_counts_a_domains_pods_on_nodes_that_are_not_scored() {
+    let mut cache = cluster();
+    cache.add_pod(pod("p", "0", json!({})), "a2");
+    let nodes = ["a1", "b1"].map(|name| cache.node(name).unwrap());
+    let scores = |key: &str| {
+        let spec = spread_with(json!({ "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway" }));
+        crate::plugins::podtopologyspread::scores(&pod("new", "0", spec), &cache, &nodes)
+    };
+    assert_eq!(scores(ZONE), [0, 100]);
+    assert_eq!(scores(HOSTNAME), [100, 100]);
+}
+
 /// Zone `a` has two pods, and the only node of zone `b` is tainted.
 fn skewed() -> Cache {
     let mut cache = Cache::default();
