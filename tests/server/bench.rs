@@ -107,6 +107,7 @@ fn a_cluster_is_measured_by_its_kubeconfig() {
         "--kubeconfig=data/server/cred/admin.kubeconfig --pods=2 --pending=0 --replicas=3000000000",
     );
     assert!(failed.contains("Deployment: "), "{failed}");
+    assert!(failed.contains("2 pods made") && failed.contains("P99"), "the results are lost: {failed}");
     assert_eq!(good(host, "get nodes -o name", ""), "node/real");
     wait_until_clean(host);
 

@@ -122,7 +122,7 @@ pub async fn run(access: &Access, size: &Size, progress: impl Fn(&str)) -> Resul
 }
 
 /// Creates a namespace, fake nodes and pods, measures, and deletes it all, also if a step fails or `stop` completes.
-/// `progress` gets a line for each step.
+/// `progress` gets a line for each step and, before an error is returned, the results so far.
 ///
 /// # Errors
 /// See [`Error`].
@@ -150,7 +150,11 @@ pub async fn measure(
         () = stop => Err(Error::Interrupted),
     };
     progress("cleaning up");
-    match run.clean_up().await {
+    let cleaned = run.clean_up().await;
+    if (measured.is_err() || cleaned.is_err()) && !run.results.operations.is_empty() {
+        progress(&format!("results of the completed steps:\n{}", run.results));
+    }
+    match cleaned {
         Ok(()) => measured.map(|()| run.results),
         Err(cause) => Err(Error::Cleanup {
             namespace: run.scope.namespace,
