@@ -67,6 +67,8 @@ async fn accept(
         let server = target.load(Ordering::SeqCst);
         tokio::spawn(async move {
             let Ok(server) = TcpStream::connect(("127.0.0.1", server)).await else { return };
+            // As both ends do. Nagle's algorithm would hold a pipelined message until a delayed ACK, 40 ms later.
+            let _ = (client.set_nodelay(true), server.set_nodelay(true));
             let (from_client, to_client) = client.into_split();
             let (from_server, to_server) = server.into_split();
             tokio::select! {
