@@ -26,5 +26,17 @@ void __wrap_free(void *block) { _rjem_free(block); }
  * the process, so the backtrace is postponed. */
 void __wrap__rjem_je_prof_unwind_init(void) {}
 
+/* With prof_active:true such an allocation may be sampled too. It gets an empty stack. */
+static int can_unwind;
+
+void __real__rjem_je_prof_backtrace(void *thread, void *stack);
+void __wrap__rjem_je_prof_backtrace(void *thread, void *stack) {
+    if (can_unwind) __real__rjem_je_prof_backtrace(thread, stack);
+}
+
 void __real__rjem_je_prof_unwind_init(void);
-__attribute__((constructor)) static void initialize_unwinder(void) { __real__rjem_je_prof_unwind_init(); }
+__attribute__((constructor)) static void initialize_unwinder(void) {
+    /* First: libgcc may allocate under its lock in the first backtrace. */
+    __real__rjem_je_prof_unwind_init();
+    can_unwind = 1;
+}

@@ -81,8 +81,11 @@ fi
 if readelf -d "$into/skiff.new" | grep -F '(NEEDED)' >&2; then
     die "the binary is still dynamically linked to these libraries"
 fi
-# A mistake in static-malloc.c shows before main.
-[ -n "${SKIFF_CXX:-}" ] || "$into/skiff.new" --version >/dev/null || die "the binary does not start"
+# A mistake in static-malloc.c shows before main, some only if every allocation is sampled.
+for options in prof_active:false prof_active:true,lg_prof_sample:0; do
+    [ -n "${SKIFF_CXX:-}" ] || _RJEM_MALLOC_CONF="$options" "$into/skiff.new" --version >/dev/null ||
+        die "the binary does not start with jemalloc's $options"
+done
 mv "$into/skiff.new" "$into/skiff"
 (cd "$into" && sha256sum skiff >skiff.sha256)
 say "$into/skiff: $(($(stat -c %s "$into/skiff") / 1000000)) MB"
