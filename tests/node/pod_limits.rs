@@ -1,7 +1,7 @@
 //! Pods whose lists would multiply the kubelet's work.
 
 use serde_json::{Value, json};
-use skiff_testbed::{BUSYBOX, text};
+use skiff_testbed::{BUSYBOX, items, text};
 
 use crate::shared::{assert_contains, scenario};
 
@@ -33,4 +33,16 @@ fn a_pod_beyond_a_limit_fails_alone_and_names_it() {
     ns.wait_event("large", "PodLimitExceeded", message);
     assert_eq!(ns.exec("large -c main", "echo ${#P2V}").trim(), "100000");
     ns.delete_pod("large");
+}
+
+#[test]
+fn a_pod_whose_many_containers_end_at_once_is_deleted() {
+    let ns = scenario("many-containers");
+    let command = ["sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait"];
+    let containers: Value = (0..64).map(|n| json!({"name": format!("c{n}"), "command": command})).collect();
+    ns.run_pod("many", &json!({"containers": containers}).to_string());
+    let ended = ns.delete_pod("many");
+    let codes =
+        items(&ended["status"]["containerStatuses"]).iter().map(|it| &it["state"]["terminated"]["exitCode"]);
+    assert_eq!(codes.collect::<Vec<_>>(), [&json!(0); 64]);
 }

@@ -40,6 +40,7 @@ mod metrics;
 mod names;
 mod network;
 mod node;
+mod pacer;
 mod pods;
 mod prober;
 mod registry;

@@ -13,6 +13,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use super::http;
 use crate::context::Context;
+use crate::pacer::Pacer;
 use crate::spec::expand_static;
 
 /// The most that is kept of a command's output.
@@ -25,6 +26,7 @@ pub(crate) struct Target {
     /// The pod's first address.
     pub(crate) ip: String,
     pub(crate) container: Container,
+    pub(crate) pacer: Pacer,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -111,11 +113,9 @@ async fn exec(context: &Context, target: &Target, action: &ExecAction, limit: Du
         Ok(command) => command,
         Err(error) => return Outcome::Unknown(error.to_string()),
     };
-    match context
-        .cri
-        .exec_sync_truncated(&target.id, command, limit.as_secs().cast_signed(), MAX_OUTPUT)
-        .await
-    {
+    let call =
+        context.cri.exec_sync_truncated(&target.id, command, limit.as_secs().cast_signed(), MAX_OUTPUT);
+    match target.pacer.run(call).await {
         Ok(response) if response.exit_code == 0 => Outcome::Success,
         Ok(response) => Outcome::Failure(output(response)),
         Err(error) if error.is_deadline_exceeded() => {
@@ -152,7 +152,8 @@ pub(crate) async fn hook(
 ) -> Result<(), HookError> {
     if let Some(action) = &handler.exec {
         let command = action.command.clone().unwrap_or_default();
-        match context.cri.exec_sync_truncated(&target.id, command.clone(), 0, MAX_OUTPUT).await? {
+        let call = context.cri.exec_sync_truncated(&target.id, command.clone(), 0, MAX_OUTPUT);
+        match target.pacer.run(call).await? {
             response if response.exit_code == 0 => Ok(()),
             response => Err(HookError::Exit {
                 command: command.join(" "),

@@ -144,7 +144,8 @@ mod tests {
         let named =
             ContainerPort { name: Some("web".into()), container_port: port.into(), ..Default::default() };
         let container = Container { ports: Some(vec![named]), ..Default::default() };
-        let target = Target { id: String::new(), ip: "127.0.0.1".into(), container };
+        let target =
+            Target { id: String::new(), ip: "127.0.0.1".into(), container, pacer: Default::default() };
         let outcome = async |path: &str, port: &str| {
             let action = HTTPGetAction {
                 path: Some(path.into()),

@@ -10,6 +10,7 @@ use skiff_cri::Cri;
 
 use super::interrupted;
 use crate::job::blocking;
+use crate::pacer::Pacer;
 use crate::spec::DEFAULT_GRACE;
 use crate::spec::container::GRACE_PERIOD;
 use crate::{Config, names};
@@ -86,8 +87,11 @@ impl PodShutdown {
         // What a failure here leaves running is killed with the sandbox.
         let mut containers = self.cri.containers(Some(&uid)).await.unwrap_or_default();
         containers.retain(|container| container.pod_sandbox_id == sandbox);
-        let stops: Vec<_> =
-            containers.iter().map(|container| self.stop_container(&container.id, max_grace)).collect();
+        let pacer = Pacer::default();
+        let stops: Vec<_> = containers
+            .iter()
+            .map(|container| pacer.run(self.stop_container(&container.id, max_grace)))
+            .collect();
         join_all(stops).await;
         self.cri.stop_sandbox(&sandbox).await
     }

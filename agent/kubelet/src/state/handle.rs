@@ -8,12 +8,15 @@ use skiff_kube::core::{Pod, PodStatus};
 use skiff_kube::{Object, ObjectKey};
 use tokio::sync::Notify;
 
+use crate::pacer::Pacer;
+
 /// One pod, by its UID.
 pub(crate) struct PodHandle {
     pub(crate) uid: String,
     pub(crate) key: ObjectKey,
     /// Wakes the worker.
     pub(crate) notify: Arc<Notify>,
+    pub(crate) pacer: Pacer,
     state: Mutex<PodState>,
 }
 
@@ -122,7 +125,7 @@ impl PodHandle {
             stage: Stage::Running,
             running: Vec::new(),
         };
-        PodHandle { uid, key, notify: Arc::default(), state: Mutex::new(state) }
+        PodHandle { uid, key, notify: Arc::default(), pacer: Pacer::default(), state: Mutex::new(state) }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, PodState> {

@@ -79,6 +79,7 @@ impl Worker {
                     id: run.id().to_owned(),
                     ip: String::new(),
                     container: core::Container::default(),
+                    pacer: self.handle.pacer.clone(),
                 };
                 Stopping { target, reference: pod.reference(), is_sidecar: false, message: None }
             }
@@ -238,7 +239,8 @@ impl Stopping {
         let mut backoff = RETRY;
         loop {
             let left = deadline.saturating_duration_since(Instant::now()).as_secs_f64().round() as i64;
-            let Err(error) = context.cri.stop_container(&self.target.id, left.max(MIN_GRACE)).await else {
+            let call = context.cri.stop_container(&self.target.id, left.max(MIN_GRACE));
+            let Err(error) = self.target.pacer.run(call).await else {
                 return;
             };
             if !error.is_unavailable() {

@@ -56,7 +56,12 @@ impl Worker {
 
     pub(super) fn target(&self, pod: &Pod, member: &PodContainer<'_>, id: &str) -> Target {
         let ip = self.pod_ips(pod).into_iter().next().unwrap_or_default();
-        Target { id: id.to_owned(), ip, container: member.spec.clone().into_owned() }
+        Target {
+            id: id.to_owned(),
+            ip,
+            container: member.spec.clone().into_owned(),
+            pacer: self.handle.pacer.clone(),
+        }
     }
 
     fn probe(&mut self, pod: &Pod, member: &PodContainer<'_>, run: &mut ContainerRecord) {
