@@ -28,9 +28,10 @@ const SAMPLES: [&str; 6] = [
 /// What the creator of an object cannot set.
 const NOT_SETTABLE: [&str; 2] = ["status", "ephemeralContainers"];
 
-/// The API path of an object's collection.
+/// The API path of an object's collection, also if its `kind` has grown.
 pub(super) fn collection(namespace: &str, object: &Value) -> String {
-    let (_, api, resource) = KINDS.iter().find(|(kind, ..)| object["kind"] == *kind).expect("a known kind");
+    let own = text(&object["kind"]);
+    let (_, api, resource) = KINDS.iter().find(|(kind, ..)| own.contains(kind)).expect("a known kind");
     format!("/{api}/namespaces/{namespace}/{resource}")
 }
 

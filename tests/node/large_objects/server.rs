@@ -21,6 +21,8 @@ const MAX_PERIODS: usize = 360;
 /// Warnings after which a scheduled pod goes on starting.
 const NOT_FINAL: [&str; 4] =
     ["DNSConfigForming", "FailedScheduling", "FailedToRetrieveImagePullSecret", "SandboxMetadataTruncated"];
+/// Warnings that say nothing of a size: the first scene's Secret is no pull secret, and the samples have no images.
+const AT_ANY_SIZE: [&str; 2] = ["ErrImageNeverPull", "FailedToRetrieveImagePullSecret"];
 
 /// CPU seconds of Skiff, containerd and the tools that they ran, and the rise of Skiff's anonymous memory.
 #[derive(Clone, Copy, Debug)]
@@ -103,9 +105,7 @@ impl Server {
 
     /// The start of one warning for each reason.
     pub(super) fn warnings(&self, tenant: &Tenant) -> BTreeMap<String, String> {
-        // The first scene's Secret is no pull secret.
-        let counts =
-            |it: &Value| it["type"] == "Warning" && it["reason"] != "FailedToRetrieveImagePullSecret";
+        let counts = |it: &Value| it["type"] == "Warning" && !AT_ANY_SIZE.contains(&text(&it["reason"]));
         let warnings = self.events(tenant).into_iter().filter(counts);
         warnings
             .map(|it| (text(&it["reason"]).to_owned(), format!("{:.160}", text(&it["message"]))))
