@@ -80,13 +80,11 @@ fn check_files(files: &MemberFiles, pass: Pass<'_>) -> skiff_store::Result<()> {
 fn check_store(source: &Source, pass: Pass<'_>) -> Result<(), Error> {
     let index = source.files.as_ref().map(|files| files.index.as_path());
     let audit = audit(source.engine.as_ref(), index).map_err(|error| {
-        // A checksum error names its file; an inconsistency only names a row, so add the directory.
+        // An inconsistency only names a row, so add the directory.
         let error = source.translate(error);
-        let text = error.to_string();
-        let lacks_path = !text.contains('/') || text.contains(" row ") || text.contains("column family");
         match &source.files {
-            Some(files) if lacks_path => Error::StoreAt(files.state.clone(), error),
-            _ => Error::Store(error),
+            Some(files) => Error::StoreAt(files.state.clone(), error),
+            None => Error::Store(error),
         }
     })?;
     pass(
