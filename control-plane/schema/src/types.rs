@@ -129,6 +129,8 @@ pub struct Object {
     pub(crate) defaulted: Vec<usize>,
     /// What it is in protobuf, by number.
     pub(crate) message: Vec<Part>,
+    /// The number of each of `fields` in that message, or in one that it embeds.
+    pub(crate) tags: Vec<Option<u32>>,
 }
 
 /// A part of a protobuf message.
@@ -146,6 +148,13 @@ impl Part {
             Part::Field(tag, _) | Part::Embedded(tag, _) => *tag,
         }
     }
+
+    fn note_tags(&self, tags: &mut [Option<u32>]) {
+        match self {
+            Part::Field(tag, at) => tags[*at] = Some(*tag),
+            Part::Embedded(_, parts) => parts.iter().for_each(|part| part.note_tags(tags)),
+        }
+    }
 }
 
 impl Object {
@@ -161,6 +170,7 @@ impl Object {
             inline_fields: OnceLock::new(),
             defaulted: Vec::new(),
             message: Vec::new(),
+            tags: Vec::new(),
         }
     }
 
@@ -170,7 +180,9 @@ impl Object {
         by_name.sort_by_key(|&(fingerprint, at)| (fingerprint, fields[at as usize].name.as_str()));
         let always_written = (0..fields.len()).filter(|at| fields[*at].is_always_written()).collect();
         let defaulted = (0..fields.len()).filter(|at| fields[*at].default.is_some()).collect();
-        Self { name, fields, by_name, always_written, defaulted, message, ..Self::unknown() }
+        let mut tags = vec![None; fields.len()];
+        message.iter().for_each(|part| part.note_tags(&mut tags));
+        Self { name, fields, by_name, always_written, defaulted, message, tags, ..Self::unknown() }
     }
 
     /// The field of a name.

@@ -160,6 +160,9 @@ fn written(live: Option<&Value>, object: Value, schema: &Schema) -> Option<Value
             binary => {
                 let binary = binary.expect("it has a binary form");
                 protobuf::decode_stored(&binary, Schemas::builtin()).expect("its binary form decodes");
+                if let Some(text) = protobuf::JsonText::new(text.as_bytes(), schema) {
+                    assert_eq!(text.encode(), Ok(binary), "its text has another binary form");
+                }
             }
         }
     }

@@ -55,10 +55,14 @@ impl Encoder {
 
     /// Encodes a stored object.
     pub(super) fn stored(&self, stored: &Stored) -> Result<Bytes> {
-        match self.is_verbatim() {
-            true => Ok(stored.json().clone()),
-            false => self.object(&self.value(stored)?).map(Bytes::from),
+        if self.is_verbatim() {
+            return Ok(stored.json().clone());
         }
+        let encoded = match self.protobuf_source(stored) {
+            Some(text) => text.encode().map_err(Error::internal),
+            None => self.object(&self.value(stored)?),
+        };
+        encoded.map(Bytes::from)
     }
 
     /// Encodes the response to a write.
@@ -78,6 +82,17 @@ impl Encoder {
     /// The stored JSON, if it can be sent unchanged.
     fn text<'a>(&self, stored: &'a Stored) -> Option<&'a [u8]> {
         self.is_verbatim().then(|| stored.json().as_ref())
+    }
+
+    /// The stored JSON, if it is sent in protobuf without other changes.
+    pub(super) fn protobuf_source<'a>(&self, stored: &'a Stored) -> Option<protobuf::JsonText<'a>> {
+        let resource = self.resource();
+        if !self.is_whole_protobuf() || !resource.is_plain() {
+            return None;
+        }
+        let schema =
+            skiff_schema::Schemas::builtin().get(&resource.group, &resource.version, &resource.kind)?;
+        protobuf::JsonText::new(stored.json(), schema)
     }
 
     /// Whether objects are sent as they are stored.
@@ -122,6 +137,9 @@ impl Encoder {
         let (before, after) = (format!("{{\"type\":\"{kind}\",\"object\":"), b"}\n");
         if let Some(text) = self.text(stored) {
             return Ok([before.as_bytes(), text, after].concat());
+        }
+        if let Some(Ok(frame)) = self.protobuf_source(stored).map(|text| text.watch_frame(kind)) {
+            return Ok(frame);
         }
         let object = self.value(stored)?;
         self.event_of(kind, &object, first)

@@ -119,6 +119,9 @@ impl Encoder {
 
     /// Empty if the object does not fit its schema.
     fn protobuf_item(&self, stored: &Stored) -> Result<Vec<u8>> {
+        if let Some(Ok(item)) = self.protobuf_source(stored).map(protobuf::JsonText::list_item) {
+            return Ok(item);
+        }
         let value = self.value(stored)?;
         let item = self.shown(&value, false)?;
         match protobuf::list_item(&item, schema_of(&item)?.0) {

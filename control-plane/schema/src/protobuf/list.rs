@@ -6,7 +6,7 @@ use super::{ProtobufError, Writer, envelope, message};
 use crate::Schema;
 
 /// The field `items` of every list, which is its last.
-const ITEMS: u32 = 2;
+pub(super) const ITEMS: u32 = 2;
 
 /// Encodes an object as an item of a list.
 pub fn list_item(object: &Value, schema: &Schema) -> Result<Vec<u8>, ProtobufError> {

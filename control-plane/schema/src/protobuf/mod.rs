@@ -5,15 +5,19 @@ mod empty;
 mod envelope;
 mod list;
 mod read;
+mod text;
+mod transcode;
 mod wire;
 mod write;
 
+use crate::types::Object;
 use crate::{Gvk, Schema, Schemas};
 pub use empty::{canonicalize, nullify_empty};
 pub use list::{list_envelope, list_item};
 use read::Messages;
 use serde_json::Value;
 use skiff_apimachinery::limits::{LimitError, Meter};
+pub use text::JsonText;
 pub(crate) use wire::Writer;
 
 /// Why an object cannot be read from or written to protobuf.
@@ -49,10 +53,14 @@ pub fn encode(object: &Value, schema: &Schema) -> Result<Vec<u8>, ProtobufError>
 
 /// Writes an object without its envelope.
 fn message(out: &mut Writer, object: &Value, schema: &Schema) -> Result<(), ProtobufError> {
+    write::object(out, object, message_type(schema)?)
+        .map_err(|unfit| ProtobufError::Unfit(schema.gvk.clone(), unfit))
+}
+
+fn message_type(schema: &Schema) -> Result<&Object, ProtobufError> {
     let known =
         schema.object().filter(|known| known.typed && (!known.message.is_empty() || known.fields.is_empty()));
-    let known = known.ok_or_else(|| ProtobufError::Unsupported(schema.gvk.clone()))?;
-    write::object(out, object, known).map_err(|unfit| ProtobufError::Unfit(schema.gvk.clone(), unfit))
+    known.ok_or_else(|| ProtobufError::Unsupported(schema.gvk.clone()))
 }
 
 /// The kind that an envelope names.
@@ -90,11 +98,14 @@ impl From<LimitError> for ProtobufError {
 
 /// A frame of a watch: the length, then a `WatchEvent` (`ADDED`, ...) with the object.
 pub fn watch_frame(event: &str, object: &Value, schema: &Schema) -> Result<Vec<u8>, ProtobufError> {
-    let object = encode(object, schema)?;
+    frame(event, &encode(object, schema)?)
+}
+
+fn frame(event: &str, object: &[u8]) -> Result<Vec<u8>, ProtobufError> {
     let mut out = Writer(vec![0; 4]);
     out.bytes(1, event.as_bytes());
     out.message(2, |out| {
-        out.bytes(1, &object);
+        out.bytes(1, object);
         Ok::<_, ProtobufError>(())
     })?;
     let length = u32::try_from(out.0.len() - 4).map_err(|_| wire::malformed("the object is too large"))?;

@@ -48,7 +48,7 @@ fn below(name: &str, unfit: Unfit) -> Unfit {
     format!("{name}{}{unfit}", if unfit.starts_with("must") { " " } else { "." })
 }
 
-fn field(out: &mut Writer, tag: u32, field: &Field, value: Option<&Value>) -> Result<(), Unfit> {
+pub(super) fn field(out: &mut Writer, tag: u32, field: &Field, value: Option<&Value>) -> Result<(), Unfit> {
     let pointer = matches!(field.presence, Presence::Set | Presence::Nullable);
     match (&field.ty, value.filter(|value| !value.is_null())) {
         (_, None) if pointer => Ok(()),
@@ -57,7 +57,7 @@ fn field(out: &mut Writer, tag: u32, field: &Field, value: Option<&Value>) -> Re
     }
 }
 
-fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unfit> {
+pub(super) fn value(out: &mut Writer, tag: u32, ty: &Type, value: &Value) -> Result<(), Unfit> {
     match ty {
         Type::Object(object) => out.message(tag, |out| self::object(out, value, object)),
         Type::Scalar(scalar) => self::scalar(out, tag, *scalar, value),

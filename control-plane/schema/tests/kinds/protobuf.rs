@@ -23,6 +23,20 @@ proptest! {
         }
     }
 
+    #[test]
+    fn the_text_of_every_kind_is_encoded_as_its_tree_is(seed: u64) {
+        for schema in Schemas::builtin().iter().filter(|schema| schema.gvk.kind != "WatchEvent") {
+            let mut stored = serde_json::json!({ "kind": schema.gvk.kind, "apiVersion": schema.gvk.api_version() });
+            let fields = object(schema, &mut Choices::new(seed));
+            stored.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            let json = stored.to_string();
+            let text = protobuf::JsonText::new(json.as_bytes(), schema).unwrap();
+            prop_assert_eq!(text.encode(), protobuf::encode(&stored, schema));
+            prop_assert_eq!(text.list_item(), protobuf::list_item(&stored, schema));
+            prop_assert_eq!(text.watch_frame("ADDED"), protobuf::watch_frame("ADDED", &stored, schema));
+        }
+    }
+
     /// Bodies come from anybody.
     #[test]
     fn damage_is_an_error_or_another_object(seed: u64, at: prop::sample::Index, byte: u8) {
@@ -60,4 +74,16 @@ fn a_watch_frame_holds_the_event_and_an_enveloped_object() {
     let start = frame.windows(4).position(|window| window == b"k8s\0").unwrap();
     let read = protobuf::decode(&frame[start..], Schemas::builtin(), None).unwrap();
     assert_eq!(read["metadata"]["name"], "a");
+}
+
+#[test]
+fn a_text_of_another_kind_is_refused_and_an_unfit_one_names_its_field() {
+    let pod = Schemas::builtin().get("", "v1", "Pod").unwrap();
+    assert!(protobuf::JsonText::new(br#"{"kind":"Pod","apiVersion":"v11"}"#, pod).is_none());
+    let unfit = br#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":1}}"#;
+    let error = protobuf::JsonText::new(unfit, pod).unwrap().encode().unwrap_err();
+    assert_eq!(
+        error,
+        protobuf::ProtobufError::Unfit(pod.gvk.clone(), "metadata.name must be a string".into())
+    );
 }
