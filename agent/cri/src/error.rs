@@ -10,6 +10,7 @@ use tonic::Code;
 pub struct Error {
     code: Code,
     message: String,
+    is_overdue: bool,
 }
 
 /// An endpoint that names no socket.
@@ -38,6 +39,11 @@ impl Error {
         self.code == Code::Unavailable
     }
 
+    /// It is unavailable for another reason than that a single call, such as a container's start, got no response in time.
+    pub fn is_disconnected(&self) -> bool {
+        self.is_unavailable() && !self.is_overdue
+    }
+
     /// The runtime says that the time ran out.
     pub fn is_deadline_exceeded(&self) -> bool {
         self.code == Code::DeadlineExceeded
@@ -48,11 +54,15 @@ impl From<tonic::Status> for Error {
     fn from(status: tonic::Status) -> Self {
         // What the runtime has answered has no source; what has one is a fault of the connection.
         let Some(mut cause) = status.source() else {
-            return Error { code: status.code(), message: status.message().to_owned() };
+            return Error { code: status.code(), message: status.message().to_owned(), is_overdue: false };
         };
         while let Some(deeper) = cause.source() {
             cause = deeper;
         }
-        Error { code: Code::Unavailable, message: cause.to_string() }
+        Error {
+            code: Code::Unavailable,
+            message: cause.to_string(),
+            is_overdue: cause.is::<tonic::TimeoutExpired>(),
+        }
     }
 }

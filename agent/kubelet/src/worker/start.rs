@@ -207,7 +207,7 @@ impl Worker {
         error: &skiff_cri::Error,
     ) -> Blocked {
         let delay = self.starts.entry(member.name().to_owned()).or_default().pace.failed();
-        match error.is_unavailable() {
+        match error.is_disconnected() {
             true => Blocked::default(),
             false => self.refused(pod, member, reason, error.message()),
         }
@@ -324,6 +324,17 @@ fn container_type(member: &PodContainer<'_>) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_start_that_hangs_is_reported_and_a_missing_runtime_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("cri.sock");
+        let start = async || skiff_cri::Cri::new(&socket, None).start_container("a").await.unwrap_err();
+        assert!(start().await.is_disconnected());
+        let _silent = tokio::net::UnixListener::bind(&socket).unwrap();
+        let overdue = start().await;
+        assert!(overdue.is_unavailable() && !overdue.is_disconnected(), "{overdue}");
+    }
 
     #[test]
     fn the_back_off_doubles_to_five_minutes_and_a_long_run_ends_it() {

@@ -243,7 +243,7 @@ impl Stopping {
             let Err(error) = self.target.pacer.run(call).await else {
                 return;
             };
-            if !error.is_unavailable() {
+            if !error.is_disconnected() {
                 context.recorder.warning(
                     &self.reference,
                     "FailedKillPod",
