@@ -46,3 +46,23 @@ fn a_pod_whose_many_containers_end_at_once_is_deleted() {
         items(&ended["status"]["containerStatuses"]).iter().map(|it| &it["state"]["terminated"]["exitCode"]);
     assert_eq!(codes.collect::<Vec<_>>(), [&json!(0); 64]);
 }
+
+#[test]
+fn a_path_that_would_block_runc_is_refused() {
+    let (ns, long) = (scenario("long-paths"), format!("/{}", "a".repeat(99_999)));
+    let limit = "has 100000 bytes, and exceeds the limit of 4096";
+    let mount = json!({"volumeMounts": [{"name": "v", "mountPath": long}]});
+    for (name, container, what) in [
+        ("directory", json!({"workingDir": long}), "the working directory"),
+        ("command", json!({"command": [long]}), "the first word of the command"),
+        ("mount", mount, "a mount's path"),
+        ("message", json!({"terminationMessagePath": long}), "a mount's path"),
+    ] {
+        let spec = json!({"containers": [container], "volumes": [{"name": "v", "emptyDir": {}}]});
+        ns.create_pod(name, &spec.to_string());
+        assert_eq!(ns.wait_reason(name, "CreateContainerConfigError"), format!("{what} {limit}"));
+    }
+    let sysctls = json!([{"name": "net.ipv4.tcp_syncookies", "value": long}]);
+    ns.create_pod("sysctl", &json!({"securityContext": {"sysctls": sysctls}}).to_string());
+    ns.wait_event("sysctl", "FailedCreatePodSandBox", limit);
+}

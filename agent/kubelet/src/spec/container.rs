@@ -9,7 +9,7 @@ use skiff_volumes::PodVolumes;
 
 use super::expand::Expander;
 use super::sources::PodSources;
-use super::{SpecError, env, mounts, resources, sandbox, security};
+use super::{SpecError, env, mounts, paths, resources, sandbox, security};
 use crate::context::Context;
 use crate::state::PodContainer;
 use crate::volumes::VolumeManager;
@@ -81,7 +81,7 @@ pub(super) async fn config(
     let (command, args) = (expand(&spec.command)?, expand(&spec.args)?);
     let mut labels = sandbox::identity(pod);
     labels.insert(labels::CONTAINER_NAME.to_owned(), spec.name.clone());
-    Ok(pb::ContainerConfig {
+    let config = pb::ContainerConfig {
         metadata: Some(pb::ContainerMetadata { name: spec.name.clone(), attempt }),
         image: Some(pb::ImageSpec {
             image: image.id.clone(),
@@ -111,7 +111,9 @@ pub(super) async fn config(
             resources: Some(resources::of_container(context, pod, member)),
             security_context: Some(security),
         }),
-    })
+    };
+    paths::check_container(&config)?;
+    Ok(config)
 }
 
 #[cfg(test)]

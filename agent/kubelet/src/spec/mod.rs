@@ -9,6 +9,7 @@ mod hosts;
 pub(crate) mod large_environment;
 mod metadata;
 mod mounts;
+mod paths;
 pub(crate) mod resources;
 pub(crate) mod sandbox;
 pub(crate) mod security;
@@ -56,6 +57,8 @@ pub(crate) enum SpecError {
     Downward(#[from] DownwardError),
     #[error("the environment and arguments expand to more than {0} bytes")]
     TooLarge(usize),
+    #[error("{0} has {1} bytes, and exceeds the limit of {limit}", limit = paths::MAX_BYTES)]
+    TooLong(&'static str, usize),
     #[error(
         "the large environments of this namespace's containers on the node exceed the limit of {0} bytes"
     )]

@@ -74,6 +74,7 @@ pub(crate) fn devices(setting: &Setting<'_>) -> Result<Vec<pb::Device>, SpecErro
     let devices = member.spec.volume_devices.iter().flatten().map(|device| {
         let missing = || SpecError::Volume(device.name.clone(), member.name().to_owned());
         let (path, read_only) = volume_manager.device(pod, &device.name).ok_or_else(missing)?;
+        super::paths::check("a device's path", &device.device_path)?;
         Ok(pb::Device {
             container_path: format!("/{}", device.device_path.trim_start_matches('/')),
             host_path: path.to_string_lossy().into_owned(),

@@ -70,6 +70,7 @@ pub(crate) async fn config(
         context.recorder.warning(&pod.reference(), "DNSConfigForming", message);
     }
     let sysctls = spec(pod).security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
+    sysctls.clone().try_for_each(|sysctl| super::paths::check("a sysctl's value", &sysctl.value))?;
     let [resources, overhead] = resources::of_sandbox(config, pod);
     Ok(pb::PodSandboxConfig {
         metadata: Some(pb::PodSandboxMetadata {
