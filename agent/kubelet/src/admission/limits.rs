@@ -15,7 +15,7 @@ use crate::state::{host_ports, members};
 /// The reason of events and statuses.
 pub(crate) const REASON: &str = "PodLimitExceeded";
 
-const MAX_CONTAINERS: usize = 256;
+pub(crate) const MAX_CONTAINERS: usize = 256;
 /// Each is in the pod's status.
 const MAX_MOUNTS: usize = 4096;
 /// Each takes firewall rules.

@@ -6,14 +6,26 @@ use std::time::Duration;
 use skiff_kube::core::Pod;
 use skiff_kube::informer::{Change, Informer};
 use skiff_kube::meta::{DeleteOptions, ObjectMeta, Preconditions};
+use skiff_kube::pod::containers;
 use skiff_kube::{Api, Error, Object, ObjectKey, Patch};
+use tokio::time::Instant;
 
 use super::isolation;
+use crate::admission::limits;
 use crate::context::Context;
 use crate::state::{Pods, Stage, is_static, merge, mirror};
 
 /// A write that the API server has refused, and would refuse again, is repeated after this long.
 const REFUSED_RETRY: Duration = Duration::from_secs(30);
+/// Each container changes the status, and each write costs as much as the whole pod. So a pod's writes are this far
+/// apart for each container beyond a few, which keeps the cost of its start in proportion to their number.
+const INTERVAL_PER_CONTAINER: Duration = Duration::from_millis(40);
+const FEW_CONTAINERS: usize = 8;
+
+fn write_interval(pod: &Pod) -> Duration {
+    let many = containers(pod).take(limits::MAX_CONTAINERS).skip(FEW_CONTAINERS).count();
+    INTERVAL_PER_CONTAINER * many as u32
+}
 
 /// Any change is looked at: others overwrite what is the kubelet's, as the node lifecycle controller does.
 pub(super) fn observe(pods: &Pods, change: &Change<'_, Pod>) {
@@ -52,7 +64,8 @@ async fn reconcile(context: &Context, informer: &Informer<Pod>, key: &ObjectKey)
         return Ok(());
     }
     let api = Api::<Pod>::namespaced(&context.client, &key.namespace);
-    let state = context.pods.named(key).map(|handle| handle.state().clone());
+    let handle = context.pods.named(key);
+    let state = handle.as_ref().map(|handle| handle.state().clone());
     let Some(stored) = informer.get(key) else {
         let Some(state) = state.filter(|state| is_static(&state.pod)) else { return Ok(()) };
         let node = context.node.borrow().clone().ok_or(Error::NotSynced)?;
@@ -68,6 +81,13 @@ async fn reconcile(context: &Context, informer: &Informer<Pod>, key: &ObjectKey)
         }
     }
     let Some(state) = state.filter(|state| state.observed) else { return Ok(()) };
+    // The last status is not delayed: a node that shuts down does not wait for it.
+    let due =
+        state.status_written.filter(|_| state.stage == Stage::Running).map(|at| at + write_interval(&stored));
+    if let Some(left) = due.and_then(|due| due.checked_duration_since(Instant::now())) {
+        context.pods.outdated.add_after(key.clone(), left);
+        return Ok(());
+    }
     let merged = state.status.as_ref().map(|status| merge(&stored, status));
     if merged.is_some() && merged != stored.status {
         // Without the spec, labels and annotations, which are the larger part and the same.
@@ -79,6 +99,7 @@ async fn reconcile(context: &Context, informer: &Informer<Pod>, key: &ObjectKey)
                 Err(error) if error.is_not_found() => return Ok(()),
                 patched => patched?,
             }
+            handle.inspect(|handle| handle.state().status_written = Some(Instant::now()));
         }
     }
     if deleting && state.stage == Stage::Released { delete(&api, &stored).await } else { Ok(()) }
@@ -98,4 +119,18 @@ async fn delete(api: &Api<Pod>, pod: &Pod) -> Result<(), Error> {
     api.delete(pod.name(), &options)
         .await
         .or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::pod;
+
+    #[test]
+    fn only_the_status_of_many_containers_is_delayed() {
+        let of = |count| write_interval(&pod(json!({"containers": vec![json!({"name": "c"}); count]})));
+        assert_eq!([1, 8, 9, 256, 1000].map(|count| of(count).as_millis()), [0, 0, 40, 9920, 9920]);
+    }
 }

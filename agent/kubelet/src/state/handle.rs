@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use skiff_kube::core::{Pod, PodStatus};
 use skiff_kube::{Object, ObjectKey};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::pacer::Pacer;
 
@@ -37,6 +38,8 @@ pub(crate) struct PodState {
 
     /// The newest status; before the worker has one, what the API server had. `None` where that is final.
     pub(crate) status: Option<Arc<PodStatus>>,
+    /// When a status was last written to the API server.
+    pub(crate) status_written: Option<Instant>,
     /// Whether the worker has set the status.
     pub(crate) observed: bool,
     pub(crate) stage: Stage,
@@ -121,6 +124,7 @@ impl PodHandle {
             kill: None,
             reclaim: false,
             status: status.map(Arc::new),
+            status_written: None,
             observed: false,
             stage: Stage::Running,
             running: Vec::new(),
