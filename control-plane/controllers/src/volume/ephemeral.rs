@@ -2,6 +2,8 @@
 //!
 //! Upstream: `pkg/controller/volume/ephemeral`.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{PersistentVolumeClaim, PersistentVolumeClaimTemplate, Pod};
@@ -13,6 +15,16 @@ use super::pod_claims::{self, PodClaims};
 use crate::manager::ControllerContext;
 use crate::util::allowance::Allowance;
 use crate::util::index::Index;
+
+/// A pod's templates cannot change, and each attempt costs as much as the pod is large. So a large one whose claim
+/// the API server refuses skips the short delays of the back-off.
+const LARGE_POD_BYTES: usize = 256 << 10;
+const LARGE_POD_RETRY: Duration = Duration::from_secs(300);
+
+fn after_failure(error: Error, pod_bytes: usize) -> ReconcileResult {
+    let is_invalid = matches!(error.code(), Some(400 | 413 | 422));
+    if is_invalid && pod_bytes > LARGE_POD_BYTES { Ok(Some(LARGE_POD_RETRY)) } else { Err(error) }
+}
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims) = (context.lister()?, context.lister()?);
@@ -76,7 +88,7 @@ impl Controller for EphemeralController {
                         "FailedBinding",
                         format!("ephemeral volume {}: {error}", volume.name),
                     );
-                    return Err(error);
+                    return after_failure(error, pod.encode().len());
                 }
             }
         }
@@ -110,5 +122,17 @@ impl EphemeralController {
         let claim = PersistentVolumeClaim { metadata, spec: Some(template.spec.clone()), status: None };
         allowance.take(claim.encode().len())?;
         context.create(&self.claims, &claim).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_invalid_claim_of_a_large_pod_waits_long() {
+        assert_eq!(after_failure(Error::bad_request("a"), 1 << 20).ok(), Some(Some(LARGE_POD_RETRY)));
+        assert!(after_failure(Error::bad_request("a"), 10_000).is_err());
+        assert!(after_failure(Error::conflict("a"), 1 << 20).is_err());
     }
 }
