@@ -221,7 +221,15 @@ impl Generator {
             let Some(mut large) = sample.filter(needs_tenth) else { break };
             let tenth = scaled(&plan, 1, 10);
             sample = self.run(batch, &tenth, None).expect("a smaller object is accepted");
-            let small = sample.expect("a tenth is measured");
+            let mut small = sample.expect("a tenth is measured");
+            // What the server still frees after the large scene hides the tenth's memory; a new process has nothing to free.
+            let memory = |it: Sample| (it.bytes, Cost { seconds: 0.0, ..it.cost });
+            if !in_proportion(memory(small), memory(large)) {
+                batch.finish(&self.server);
+                self.server.assert_survives_a_restart();
+                let fresh = self.run(batch, &tenth, None).expect("it was accepted").expect("it is measured");
+                small.cost.mib = fresh.cost.mib;
+            }
             let passes = |large: Sample| in_proportion((small.bytes, small.cost), (large.bytes, large.cost));
             // The cost in a batch is an upper bound.
             if !passes(large) && !large.is_alone {
