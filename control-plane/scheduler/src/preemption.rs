@@ -25,6 +25,9 @@ pub(crate) struct PreemptionCandidate {
     pdb_violations: usize,
 }
 
+/// Of a PDB's selector, as in the disruption controller. A preemption holds the parsed selectors of all PDBs.
+const MAX_REQUIREMENTS: usize = 1000;
+
 /// A parsed PodDisruptionBudget (PDB).
 pub(crate) struct Budget {
     namespace: String,
@@ -38,9 +41,15 @@ impl Budget {
     /// `None` if it protects no pod from preemption, as with an empty selector.
     pub(crate) fn new(budget: PodDisruptionBudget) -> Option<Budget> {
         let (namespace, status) = (budget.namespace().to_owned(), budget.status.unwrap_or_default());
+        let selector = budget.spec?.selector?;
+        let requirements = selector.match_labels.iter().flatten().count()
+            + selector.match_expressions.iter().flatten().count();
+        if requirements > MAX_REQUIREMENTS {
+            return None;
+        }
         Some(Budget {
             namespace,
-            selector: Selector::new(&budget.spec?.selector?).ok().filter(|selector| !selector.is_empty())?,
+            selector: Selector::new(&selector).ok().filter(|selector| !selector.is_empty())?,
             disruptions_allowed: status.disruptions_allowed.unwrap_or(0),
             disrupted: status.disrupted_pods.unwrap_or_default().into_keys().collect(),
         })

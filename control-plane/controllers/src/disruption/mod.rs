@@ -23,6 +23,7 @@ use skiff_kube::{
 use self::scale::ExpectedScaleError;
 use self::stale_condition::StaleConditionController;
 use crate::manager::ControllerContext;
+use crate::util::allowance::check_selector;
 use crate::util::count;
 use crate::util::int_or_percent::{Round, scaled};
 use crate::util::pod::PodSummary;
@@ -64,7 +65,14 @@ fn selector(budget: &Cached<PodDisruptionBudget>) -> Option<Selector> {
     struct Spec {
         selector: Option<LabelSelector>,
     }
-    Selector::new(&budget.project::<Partial<Spec>>().ok()?.spec?.selector?).ok()
+    let selector = budget.project::<Partial<Spec>>().ok()?.spec?.selector?;
+    check_size(&selector).and_then(|()| Selector::new(&selector)).ok()
+}
+
+fn check_size(selector: &LabelSelector) -> Result<(), Error> {
+    check_selector(
+        selector.match_labels.iter().flatten().count() + selector.match_expressions.iter().flatten().count(),
+    )
 }
 
 impl DisruptionController {
@@ -166,7 +174,9 @@ fn record_events(
 ) {
     let uses_scale =
         spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrString::String(_)));
-    if pods.is_empty() {
+    if let Some(Err(error)) = spec.selector.as_ref().map(check_size) {
+        context.warning(budget, "NoPods", format!("It allows no disruption: {error}"));
+    } else if pods.is_empty() {
         context.normal(budget, "NoPods", "No matching pods found");
     } else if uses_scale && pods.iter().any(|pod| pod.cached.controller().is_none()) {
         let message = "Pods selected by this PodDisruptionBudget were found to be unmanaged. As a result, the status of \

@@ -9,7 +9,7 @@ use skiff_kube::core::{self, EndpointAddress, EndpointSubset, Endpoints, Service
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 
 use super::endpointslice::ManagedSlices;
-use super::{address_of_family, items, limits, pod_selector};
+use super::{address_of_family, items, limits, selected_labels};
 use crate::util::allowance::Allowance;
 
 pub(super) const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
@@ -35,7 +35,7 @@ impl MirroringController {
             return Ok(None);
         };
         let skipped = endpoints.is_deleting() || endpoints.label(LABEL_SKIP_MIRROR) == Some("true");
-        if skipped || pod_selector(&service.decode()?).is_some() {
+        if skipped || selected_labels(&service.decode()?).is_some() {
             return Ok(None);
         }
         Ok(Some(endpoints.decode()?).filter(|endpoints| endpoints.annotation(ANNOTATION_LEADER).is_none()))

@@ -25,6 +25,7 @@ use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 use self::endpointslice::ManagedSlices;
 use self::endpointslicemirroring::MirroringController;
 use crate::manager::ControllerContext;
+use crate::util::allowance::check_selector;
 
 const LABEL_HEADLESS: &str = "service.kubernetes.io/headless";
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
@@ -62,10 +63,15 @@ struct EndpointSliceController {
     topology_aware: Mutex<HashMap<ObjectKey, Option<bool>>>,
 }
 
-/// A Service's pod selector; `None` if its endpoints are managed elsewhere.
-fn pod_selector(service: &Service) -> Option<Selector> {
+/// The labels of a Service's pods; `None` if its endpoints are managed elsewhere.
+fn selected_labels(service: &Service) -> Option<&Labels> {
     let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"))?;
-    spec.selector.as_ref().filter(|labels| !labels.is_empty()).map(Selector::from_set)
+    spec.selector.as_ref().filter(|labels| !labels.is_empty())
+}
+
+/// Those as a selector; `None` also beyond the limit.
+fn pod_selector(service: &Service) -> Option<Selector> {
+    selected_labels(service).filter(|labels| check_selector(labels.len()).is_ok()).map(Selector::from_set)
 }
 
 fn publishes_not_ready(service: &Service) -> bool {
@@ -185,7 +191,13 @@ impl Controller for EndpointSliceController {
             return endpoints::delete_managed(context, &self.endpoints, key).await.map(|()| None);
         };
         self.nodes.wait_for_sync().await?;
-        let Some(selector) = pod_selector(&service) else { return Ok(None) };
+        let Some(labels) = selected_labels(&service) else { return Ok(None) };
+        if let Err(error) = check_selector(labels.len()) {
+            let message = format!("Error updating Endpoint Slices for Service {key}: {error}");
+            context.warning(&service, "FailedToUpdateEndpointSlices", message);
+            return Ok(None);
+        }
+        let selector = Selector::from_set(labels);
         let pods = self.pods.select(service.namespace(), &selector);
         let families = service.spec.as_ref().and_then(|spec| non_empty(spec.ip_families.clone()?));
         let families = families.unwrap_or_else(|| vec!["IPv4".to_owned()]);

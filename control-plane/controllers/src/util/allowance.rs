@@ -18,6 +18,19 @@ pub(crate) fn limit_exceeded(message: String) -> Error {
     Error::Status { code: 403, reason: "Forbidden".to_owned(), message }
 }
 
+/// A parsed requirement takes some 30 times its JSON, so the largest selector would take 70 MiB for each copy.
+const MAX_REQUIREMENTS: usize = 1000;
+
+/// For a selector whose size no pod template bounds.
+pub(crate) fn check_selector(requirements: usize) -> Result<(), Error> {
+    match requirements > MAX_REQUIREMENTS {
+        true => Err(limit_exceeded(format!(
+            "its selector is beyond the limit of {MAX_REQUIREMENTS} requirements"
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// For one reconcile. The cache has what earlier ones have created, so only concurrent ones can overshoot, each by
 /// at most a batch.
 pub(crate) struct Allowance<'a, K> {

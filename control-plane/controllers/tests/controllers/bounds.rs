@@ -148,7 +148,13 @@ async fn an_object_beyond_a_limit_gets_an_event_and_holds_up_no_other() {
             all.iter().filter(|pod| pod["status"]["podIP"].is_string()).count() == 26
         })
         .await;
+    let labels: Value = (0..1001).map(|n| (format!("k{n}"), "v")).collect();
+    let spec = json!({ "selector": { "matchLabels": labels }, "minAvailable": 0 });
+    cluster
+        .create("policy", "poddisruptionbudgets", json!({ "metadata": { "name": "pdb" }, "spec": spec }))
+        .await;
     for (name, ports, selector) in [
+        ("picky", 1, labels),
         ("wide", 2000, json!({ "app": "web" })),
         ("manual", 1, Value::Null),
         ("plain", 1, json!({ "app": "web" })),
@@ -169,6 +175,8 @@ async fn an_object_beyond_a_limit_gets_an_event_and_holds_up_no_other() {
         ("large", "FailedBinding", "100 ephemeral volumes"),
         ("large", "FailedScheduling", "1000 tolerations"),
         ("hpa", "TooManyMetrics", "64 metrics"),
+        ("pdb", "NoPods", "1000 requirements"),
+        ("picky", "FailedToUpdateEndpointSlices", "1000 requirements"),
         ("wide", "FailedToUpdateEndpointSlices", "50000 ports"),
         ("manual", "FailedToUpdateEndpointSlices", "2097152 bytes"),
     ] {

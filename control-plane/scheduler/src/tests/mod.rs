@@ -234,6 +234,16 @@ fn by_default_a_pod_avoids_the_live_pods_of_its_controller() {
     assert!(scores(&cache).is_eq());
 }
 
+#[test]
+fn a_budget_beyond_the_limit_of_its_selector_is_not_parsed() {
+    let is_parsed = |count: usize| {
+        let labels: Value = (0..count).map(|number| (format!("k{number}"), "v")).collect();
+        let budget = json!({ "metadata": {}, "spec": { "selector": { "matchLabels": labels } } });
+        Budget::new(serde_json::from_value(budget).unwrap()).is_some()
+    };
+    assert_eq!([is_parsed(1000), is_parsed(1001)], [true, false]);
+}
+
 /// The node and the victims that preemption selects, beside a PDB on some labels.
 fn victims(cache: &Cache, pod: &PodInfo, protected: Value, allowed: i32) -> Option<String> {
     let budget = json!({
