@@ -122,7 +122,7 @@ async fn lead(
         let recorder = Recorder::start(client.clone(), NAME, "");
         skiff_kube::controller::run(controller.clone(), client.clone(), recorder)
     };
-    elector.run(stop, work).await;
+    skiff_addons::leader::run(&elector, stop, work).await;
 }
 
 async fn first_chart(client: &Arc<dyn Loopback>) -> Result<(), Error> {

@@ -82,7 +82,11 @@ impl LocalPath {
                 while retry(stop.clone(), || self.provisioner.wait_for_work()).await
                     && retry(stop.clone(), || self.external.wait_until_absent(&self.provisioner)).await
                 {
-                    self.elector.run(stop.clone(), || self.provisioner.run_until_idle()).await;
+                    let work = || {
+                        let provisioner = self.provisioner.clone();
+                        async move { provisioner.run_until_idle().await }
+                    };
+                    skiff_addons::leader::run(&self.elector, stop.clone(), work).await;
                 }
             };
             tokio::join!(provision, retry(stop.clone(), || self.provisioner.set_default_class()));

@@ -61,7 +61,7 @@ impl ServiceLb {
                     let recorder = Recorder::start(self.client.clone(), FIELD_MANAGER, "");
                     skiff_kube::controller::run(self.controller.clone(), self.client.clone(), recorder)
                 };
-                self.elector.run(stop, lead).await;
+                crate::leader::run(&self.elector, stop, lead).await;
             }
         }
         .boxed()
