@@ -6,6 +6,10 @@ dir=$1 name=$2 disk_mib=$3
 
 read -r pid _ < /proc/self/stat
 mount -n --make-rprivate /
+# The mounts of a node that runs on the machine itself would be hidden below, but pass for this host's in its table.
+# A user namespace may not detach them.
+grep -oE ' /(run/(netns|skiff|containerd)|var/lib/kubelet)/[^ ]+' /proc/self/mounts | tac |
+    xargs -r umount -nl 2> /dev/null || true
 mount -n -t tmpfs -o mode=755 tmpfs /run
 mount -t proc proc /proc
 hostname "$name"
