@@ -150,7 +150,8 @@ async fn programs_know_the_proxy_and_are_known() {
     let has = |reply: &Reply| reply.body["status"]["conditions"][0]["reason"].is_string();
     let own = until(&server, &format!("{SERVICES}/v1.apps"), has).await.good();
     assert_eq!(text(&own, "/status/conditions/0/reason"), "Local");
-    assert_eq!(server.get(&format!("{SERVICES}/v1.")).await.code, 200);
+    let core = until(&server, &format!("{SERVICES}/v1."), has).await.good();
+    assert_eq!(text(&core, "/status/conditions/0/reason"), "Local");
 
     // Nobody is there to answer for this one.
     register(&server, 443, json!({})).await.good();
