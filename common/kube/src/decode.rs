@@ -2,9 +2,13 @@
 //! controller that reads it.
 
 use k8s_openapi::jiff::Timestamp;
+use parking_lot::ReentrantMutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
+/// A text of this size takes milliseconds to decode.
+const OFFLOAD_BYTES: usize = 256 << 10;
 /// The latest time that jiff, and so `meta::Time`, can hold. The API takes all of the year 9999.
 const MAX_TIME: &str = "9999-12-30T22:00:00Z";
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
@@ -12,9 +16,31 @@ const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 const USER_MAPS: [&str; 7] =
     ["annotations", "data", "labels", "matchLabels", "nodeSelector", "selector", "volumeAttributes"];
 
-/// `serde_json::from_slice`, tried again on the repaired text where it fails.
+/// `serde_json::from_slice`, tried again on the repaired text where it fails. Other tasks go on while a large text is
+/// decoded.
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
-    serde_json::from_slice(json).or_else(|error| serde_json::from_slice(&repaired(json).ok_or(error)?))
+    let decode = || {
+        serde_json::from_slice(json).or_else(|error| serde_json::from_slice(&repaired(json).ok_or(error)?))
+    };
+    let mut decoded = None;
+    if json.len() >= OFFLOAD_BYTES {
+        offload(&mut || decoded = Some(decode()));
+    }
+    decoded.unwrap_or_else(decode)
+}
+
+/// Hands this worker's other tasks to another thread, and runs `work`; does nothing unless the runtime has workers.
+/// A dozen controllers decode each change of an object, and would keep every worker from the renewal of their Leases.
+/// They take turns, which leaves processors for the rest.
+fn offload(work: &mut dyn FnMut()) {
+    // Reentrant, since a `Deserialize` may itself decode.
+    static TURN: ReentrantMutex<()> = ReentrantMutex::new(());
+    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        tokio::task::block_in_place(|| {
+            let _turn = TURN.lock();
+            work();
+        });
+    }
 }
 
 fn repaired(json: &[u8]) -> Option<Vec<u8>> {
@@ -68,6 +94,9 @@ fn is_too_late(time: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use serde::{Deserialize, Deserializer};
     use serde_json::json;
 
     use super::*;
@@ -75,6 +104,30 @@ mod tests {
     use crate::api::apps::v1::StatefulSet;
     use crate::core::Pod;
     use crate::testing::object;
+
+    fn large_text() -> Vec<u8> {
+        json!("x".repeat(OFFLOAD_BYTES)).to_string().into_bytes()
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_while_a_large_text_is_decoded() {
+        /// Decodes only once a task that it has spawned has run.
+        struct Slow;
+        impl<'de> Deserialize<'de> for Slow {
+            fn deserialize<D: Deserializer<'de>>(text: D) -> Result<Slow, D::Error> {
+                let (ran, has_run) = std::sync::mpsc::channel();
+                tokio::spawn(async move { ran.send(()) });
+                has_run.recv_timeout(Duration::from_secs(60)).unwrap();
+                String::deserialize(text).map(|_| Slow)
+            }
+        }
+        assert!(tokio::spawn(async { decode::<Slow>(&large_text()).is_ok() }).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_large_text_is_decoded_on_a_runtime_of_one_thread() {
+        assert_eq!(decode::<String>(&large_text()).unwrap().len(), OFFLOAD_BYTES);
+    }
 
     #[test]
     fn a_claim_template_may_have_any_api_version_and_kind() {

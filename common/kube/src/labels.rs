@@ -7,6 +7,10 @@ use skiff_apimachinery::selector::labels::{Operator, Requirement};
 use crate::Error;
 use crate::meta::LabelSelector;
 
+/// The most requirements of a Service's or a PodDisruptionBudget's selector that controllers and the scheduler parse. One
+/// takes some 30 times its JSON, so the largest selector would take 70 MiB for each copy.
+pub const MAX_REQUIREMENTS: usize = 1000;
+
 /// Requirements that labels must all meet. The default selects everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector(Vec<Requirement>);

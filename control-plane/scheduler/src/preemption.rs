@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use skiff_kube::Object;
 use skiff_kube::api::policy::v1::PodDisruptionBudget;
-use skiff_kube::labels::Selector;
+use skiff_kube::labels::{MAX_REQUIREMENTS, Selector};
 
 use crate::algorithm::Cycle;
 use crate::framework::{NodeInfo, PodInfo};
@@ -24,9 +24,6 @@ pub(crate) struct PreemptionCandidate {
     /// How many of them are beyond a PodDisruptionBudget.
     pdb_violations: usize,
 }
-
-/// Of a PDB's selector, as in the disruption controller. A preemption holds the parsed selectors of all PDBs.
-const MAX_REQUIREMENTS: usize = 1000;
 
 /// A parsed PodDisruptionBudget (PDB).
 pub(crate) struct Budget {

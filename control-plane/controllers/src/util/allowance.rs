@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use skiff_kube::labels::MAX_REQUIREMENTS;
 use skiff_kube::{Error, Lister, Object, memory};
 
 /// The limit is the server's memory divided by this, and at least [`MIN_LIMIT`].
@@ -17,9 +18,6 @@ const MIN_OBJECT_BYTES: usize = 8 << 10;
 pub(crate) fn limit_exceeded(message: String) -> Error {
     Error::Status { code: 403, reason: "Forbidden".to_owned(), message }
 }
-
-/// A parsed requirement takes some 30 times its JSON, so the largest selector would take 70 MiB for each copy.
-const MAX_REQUIREMENTS: usize = 1000;
 
 /// For a selector whose size no pod template bounds.
 pub(crate) fn check_selector(requirements: usize) -> Result<(), Error> {
