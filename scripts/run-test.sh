@@ -77,6 +77,10 @@ exec 9>"$SKIFF_TEST_RUN/lock"
 flock 9
 printf '\n==> %s, after %d:%02d\n' "$name" $((SECONDS / 60)) $((SECONDS % 60))
 cat "$mine/output"
+[ "$failed" = 0 ] || awk -v name="$name" '
+    /^---- .* stdout ----$/ { test = $2 }
+    /^thread .* panicked at / { place = $NF; getline; if (test) printf "%s %s: %s %.300s\n", name, test, place, $0; test = "" }
+' "$mine/output" >>"$SKIFF_TEST_RUN/panics"
 rm "$mine/output"
 echo "$SECONDS $name $failed" >>"$SKIFF_TEST_RUN/times"
 exit "$failed"

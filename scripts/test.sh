@@ -56,6 +56,8 @@ cat "$SKIFF_TEST_RUN/beside"
 
 say "slowest test binaries (total time $((SECONDS / 60)) min $((SECONDS % 60)) s):"
 sort -rn "$SKIFF_TEST_RUN/times" | awk 'NR <= 20 { printf "%6d s  %s%s\n", $1, $2, $3 ? "  FAILED" : "" }' >&2
+# Last, for whoever has only the end of the output.
+[ ! -s "$SKIFF_TEST_RUN/panics" ] || head -n 10 "$SKIFF_TEST_RUN/panics" >&2
 [ "$failed" = 0 ] ||
     die "tests failed in $(awk '$3 { printf "%s ", $2 }' "$SKIFF_TEST_RUN/times")(see their output above)"
 [ "$beside_status" = 0 ] || die "$TEST_BESIDE failed (see its output above)"

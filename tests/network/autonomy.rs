@@ -79,7 +79,7 @@ fn reboot_and_reconcile(ns: &Namespace<'_>) {
     let db_runs = || node.host.processes().iter().any(|process| process.arguments == ["sleep", "7777"]);
     deploy(ns);
     assert!(db_runs());
-    assert_eq!(node.host.script(&format!("find {CHECKPOINT} -perm /077")), "");
+    assert_eq!(node.host.script(&format!("find {CHECKPOINT} -ignore_readdir_race -perm /077")), "");
     server.end("KILL");
     node.lose_all_but_the_disk();
     node.host.script("rm -r /run/seen; ip link delete flannel.1");

@@ -83,7 +83,7 @@ fn pods_outlive_a_reload_of_the_firewall_and_new_or_missing_addresses() {
     wait_for_api(&web.netns);
 
     eventually("the pod is deleted", || {
-        server.host.try_script(&format!("{KUBECTL} -n {} delete pod web", ns.name))
+        server.host.try_script(&format!("{KUBECTL} -n {} delete --ignore-not-found pod web", ns.name))
     });
     eventually("its restored hostPort is gone", || {
         let rules = server.host.try_script("iptables -t nat -S")?;

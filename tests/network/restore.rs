@@ -1,5 +1,6 @@
 //! A restore of data that is older than a running agent, its token, its podCIDRs and a volume.
 
+use ipnet::IpNet;
 use serde_json::{Value, json};
 use skiff_test_support::hosts::done;
 use skiff_testbed::{Cluster, Families, Namespace, Node, Options};
@@ -49,11 +50,14 @@ fn wait_registered(cluster: &Cluster) -> Value {
     cluster.wait_schedulable(cluster.worker())
 }
 
-/// Waits until the server's host reaches the agent's static pod in both families.
-fn wait_static_pod(ns: &Namespace<'_>) {
+/// Waits until the server's host reaches the agent's static pod in both podCIDRs of `node`. After a restore the old
+/// addresses answer too, until both overlays have made a pass.
+fn wait_static_pod(ns: &Namespace<'_>, node: &Value) {
+    let cidrs: Vec<IpNet> =
+        items(&node["spec"]["podCIDRs"]).iter().map(|cidr| text(cidr).parse().unwrap()).collect();
     eventually("the static pod answers another node", || {
         let pod = ns.pods("app=static")?.pop().ok_or("it has no mirror pod")?;
-        expect_eq(pod.ips().len(), 2)?;
+        expect_eq(pod.ips().iter().filter(|ip| cidrs.iter().any(|cidr| cidr.contains(*ip))).count(), 2)?;
         let url = |ip| format!("http://{}/", std::net::SocketAddr::new(ip, PORT));
         pod.ips().into_iter().try_for_each(|ip| ns.cluster.server().host.fetch(&url(ip)).map(drop))
     });
@@ -80,7 +84,7 @@ fn restore_older_data(datastore_endpoint: Option<&str>, save: fn(&Node), restore
     let before = wait_registered(&cluster);
     let newer = provision(&ns, "newer", agent);
     agent.host.write(&format!("{newer}/file"), "data");
-    wait_static_pod(&ns);
+    wait_static_pod(&ns, &before);
     eventually("a directory is deleted", || expect_eq(server.host.list(STORAGE).len(), 1));
 
     server.end("KILL");
@@ -89,7 +93,7 @@ fn restore_older_data(datastore_endpoint: Option<&str>, save: fn(&Node), restore
     let after = wait_registered(&cluster);
     wait_name_reserved(&cluster, true);
     assert_ne!(after["spec"]["podCIDRs"], before["spec"]["podCIDRs"]);
-    wait_static_pod(&ns);
+    wait_static_pod(&ns, &after);
     let routes = agent.host.script("ip -4 route; ip -6 route");
     assert!(items(&before["spec"]["podCIDRs"]).iter().all(|cidr| !routes.contains(text(cidr))), "{routes}");
 

@@ -50,15 +50,15 @@ fn label(ns: &Namespace<'_>, pod: &str, app: &str) {
 }
 
 /// Who answers 32 connections.
-fn servers(from: &Netns, to: SocketAddr) -> Result<BTreeSet<String>, String> {
-    let ask = |_| from.ask(Protocol::Tcp, to, ATTEMPT).map(|answer| answer.server);
+fn servers(from: &Netns, to: SocketAddr, timeout: Duration) -> Result<BTreeSet<String>, String> {
+    let ask = |_| from.ask(Protocol::Tcp, to, timeout).map(|answer| answer.server);
     (0..32).map(ask).collect::<io::Result<_>>().map_err(|error| error.to_string())
 }
 
 #[track_caller]
 fn wait_for_servers(from: &Netns, to: SocketAddr, expected: &[&str]) {
     eventually(&format!("{to} leads to {expected:?}"), || {
-        expect_eq(Vec::from_iter(servers(from, to)?), expected)
+        expect_eq(Vec::from_iter(servers(from, to, ATTEMPT)?), expected)
     });
 }
 
@@ -140,7 +140,7 @@ fn affinity_local_policies_and_udp_flows_follow_their_service() {
         });
     }
     for to in sticky.addresses() {
-        assert_eq!(Vec::from_iter(servers(&client.netns, to).unwrap()), ["b"]);
+        assert_eq!(Vec::from_iter(servers(&client.netns, to, ANSWER).unwrap()), ["b"]);
     }
     ns.patch("services/sticky", "spec: {sessionAffinity: None, sessionAffinityConfig: null}");
     sticky.addresses().into_iter().for_each(|to| wait_for_servers(&client.netns, to, &["a", "b"]));
