@@ -208,6 +208,13 @@ check_settings() {
     if printf '%s\n' "$FLAGS" | grep -Eq '^--?(t|token|agent-token|datastore-endpoint)(=|$)'; then
         say "service flags are visible to all users of this machine; pass secrets as environment variables, such as SKIFF_TOKEN"
     fi
+    # A service starts in /. The file may come later, so only a relative path is a mistake.
+    file=$(printf '%s\n' "$FLAGS" | sed -n 's/^--*token-file=//p; /^--*token-file$/{n;p;}' | tail -n 1)
+    file=${file:-${SKIFF_TOKEN_FILE:-${K3S_TOKEN_FILE:-/}}}
+    case "$file" in
+        /*) ;;
+        *) [ -e "/$file" ] || die "the token file $file needs an absolute path: a service does not start in this directory" ;;
+    esac
     ! given config config-file c || return 0
     if [ "$COMMAND" = agent ] && ! given server url s; then
         die "an agent needs the URL of a server: SKIFF_URL=https://server:6443"
@@ -521,6 +528,14 @@ environment() {
     for variable in $(saved_variables); do
         printf '%s="%s"\n' "$variable" "$(value "$variable" | sed 's/[\\"`$]/\\&/g')"
     done
+}
+
+# Names the variables that a service has, and that this run does not give again.
+name_dropped_variables() { # name_dropped_variables <service>
+    [ -f "$(environment_of "$1")" ] || return 0
+    dropped=$(sed -n 's/^\([A-Za-z_][A-Za-z0-9_]*\)=.*/\1/p' "$(environment_of "$1")" |
+        while read -r variable; do saved_variables | grep -qx "$variable" || printf ' %s' "$variable"; done)
+    [ -z "$dropped" ] || say "the new settings replace all saved ones, so $1 no longer has:$dropped"
 }
 
 # COMMAND and FLAGS as a unit of systemd has them, or as a shell reads them.
@@ -1102,6 +1117,7 @@ install() {
     CHANGED=$BINARY_CHANGED
     write_service "$name" "$(run_line)" "${INSTALL_SKIFF_TYPE:-notify}"
     [ -d "$CONFIG_DIR" ] || mkdir -m 755 "$CONFIG_DIR"
+    name_dropped_variables "$name"
     put "$(environment_of "$name")" 600 "$(environment)"
     install_runtime "$name"
     install_links

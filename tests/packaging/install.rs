@@ -158,6 +158,9 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         ("INSTALL_SKIFF_BIN_DIR=bin", "", "not an absolute path"),
         ("INSTALL_SKIFF_EXEC=\"--node-name='x\"", "", "unterminated quote"),
         ("SKIFF_URL=https://a:6443", "", "needs a token"),
+        ("", "server --token-file token", "the token file token needs an absolute path"),
+        ("", "server --token-file=./token", "the token file ./token needs an absolute path"),
+        ("SKIFF_TOKEN_FILE=token", "", "the token file token needs an absolute path"),
         ("SKIFF_TOKEN=x", "agent", "needs the URL of a server"),
         ("SKIFF_TOKEN=\"$(printf 'a\\nb')\"", "", "SKIFF_TOKEN contains a newline"),
         ("", "server --node-nmae x", "did you mean --node-name?"),
@@ -170,6 +173,18 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         assert_eq!(machine.files(), before, "{said}");
         assert_eq!(machine.asked(), "", "{said}");
     }
+}
+
+#[test]
+fn new_settings_name_the_variables_that_they_drop() {
+    let machine = Machine::new(Init::Systemd);
+    machine
+        .install(&format!("SKIFF_URL=https://a:6443 SKIFF_TOKEN={TOKEN} SKIFF_NODE_NAME=a"), "server")
+        .ok();
+    let said = machine.install("SKIFF_NODE_NAME=b", "server --token-file /not/yet").ok();
+    assert!(said.contains("skiff no longer has: SKIFF_TOKEN SKIFF_URL\n") && !said.contains(TOKEN), "{said}");
+    let said = machine.install("SKIFF_NODE_NAME=c", "server").ok();
+    assert!(!said.contains("no longer has"), "{said}");
 }
 
 #[test]
