@@ -199,7 +199,7 @@ fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<P
     };
     Ok(Port {
         name: "supervisor",
-        router: Access::new(&[], true).guard(router),
+        router: skiff_apiserver::http::with_body_drain(Access::new(&[], true).guard(router)),
         direct: None,
         tls: ServerTls::with_sni(&tls, &config.apiserver.sni)?,
         identify: |client, extensions| {

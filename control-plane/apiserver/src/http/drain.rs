@@ -7,10 +7,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::{Body, HttpBody};
+use axum::extract::Request;
 use axum::http::header::{CONNECTION, EXPECT};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, Version};
+use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
@@ -28,9 +31,27 @@ pub(super) struct Unread {
     version: Version,
 }
 
-/// The same body, and what is left of it once it is dropped. There is nothing to drain of an empty one.
-pub(super) fn track(parts: &Parts, body: Body) -> (Body, Option<Unread>) {
-    if body.is_end_stream() {
+/// Marks a request whose body is tracked.
+#[derive(Clone)]
+struct IsTracked;
+
+/// Gives the routes and filters that share a port with the API the same treatment of unread bodies.
+pub fn with_body_drain(router: Router) -> Router {
+    router.layer(from_fn(async |request: Request, next: Next| {
+        let (mut parts, body) = request.into_parts();
+        let (body, unread) = track(&mut parts, body);
+        let mut response = next.run(Request::from_parts(parts, body)).await;
+        if let Some(unread) = unread {
+            unread.drain(&mut response).await;
+        }
+        response
+    }))
+}
+
+/// The same body, and what is left of it once it is dropped. There is nothing to drain of an empty one, and only the
+/// first caller drains.
+pub(super) fn track(parts: &mut Parts, body: Body) -> (Body, Option<Unread>) {
+    if body.is_end_stream() || parts.extensions.insert(IsTracked).is_some() {
         return (body, None);
     }
     let (sender, rest) = oneshot::channel();
@@ -115,6 +136,7 @@ mod tests {
 
     use futures::StreamExt;
     use futures::channel::mpsc;
+    use tower::ServiceExt;
 
     use super::*;
 
@@ -122,11 +144,12 @@ mod tests {
     async fn drop_body(version: Version, pieces: Vec<Bytes>) -> (usize, bool) {
         let (seen, all_seen) = mpsc::unbounded();
         let pieces = futures::stream::iter(pieces).inspect(move |_| seen.unbounded_send(()).unwrap());
-        let (parts, ()) = axum::http::Request::builder().version(version).body(()).unwrap().into_parts();
-        let (body, unread) = track(&parts, Body::from_stream(pieces.map(Ok::<_, Infallible>)));
-        drop(body);
-        let mut response = Response::default();
-        unread.unwrap().drain(&mut response).await;
+        let body = Body::from_stream(pieces.map(Ok::<_, Infallible>));
+        let request = Request::builder().version(version).body(body).unwrap();
+        // The inner one stands for the API server's own.
+        let router =
+            with_body_drain(with_body_drain(Router::new().fallback(async || StatusCode::UNAUTHORIZED)));
+        let response = router.oneshot(request).await.unwrap();
         (all_seen.count().await, response.headers().contains_key(CONNECTION))
     }
 

@@ -64,6 +64,7 @@ use skiff_tracing::Span;
 
 use self::body::read;
 use self::connect::{Route, Session};
+pub use self::drain::with_body_drain;
 use self::handlers::ResourceRequest;
 use self::metrics::{Counted, RequestLabels};
 use self::negotiate::ResponseFormat;
@@ -145,8 +146,8 @@ impl ApiServer {
     }
 
     async fn respond(&self, request: Request) -> Response {
-        let (parts, body) = request.into_parts();
-        let (body, unread) = drain::track(&parts, body);
+        let (mut parts, body) = request.into_parts();
+        let (body, unread) = drain::track(&mut parts, body);
         let wanted = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
         let mut state = RequestState {
             metric_labels: RequestLabels::path(&parts.method),
