@@ -203,18 +203,23 @@ given() {
     return 1
 }
 
+# check_token_file FLAG DEFAULT. A service starts in /. The file may come later, so only a relative path is a mistake.
+check_token_file() {
+    file=$(printf '%s\n' "$FLAGS" | sed -n "s/^--*$1=//p; /^--*$1\$/{n;p;}" | tail -n 1)
+    file=${file:-${2:-/}}
+    case "$file" in
+        /*) ;;
+        *) [ -e "/$file" ] || die "the token file $file needs an absolute path: a service does not start in this directory" ;;
+    esac
+}
+
 # What the service would refuse at each start, and what would be no secret any more.
 check_settings() {
     if printf '%s\n' "$FLAGS" | grep -Eq '^--?(t|token|agent-token|datastore-endpoint)(=|$)'; then
         say "service flags are visible to all users of this machine; pass secrets as environment variables, such as SKIFF_TOKEN"
     fi
-    # A service starts in /. The file may come later, so only a relative path is a mistake.
-    file=$(printf '%s\n' "$FLAGS" | sed -n 's/^--*token-file=//p; /^--*token-file$/{n;p;}' | tail -n 1)
-    file=${file:-${SKIFF_TOKEN_FILE:-${K3S_TOKEN_FILE:-/}}}
-    case "$file" in
-        /*) ;;
-        *) [ -e "/$file" ] || die "the token file $file needs an absolute path: a service does not start in this directory" ;;
-    esac
+    check_token_file token-file "${SKIFF_TOKEN_FILE:-${K3S_TOKEN_FILE:-}}"
+    [ "$COMMAND" = agent ] || check_token_file agent-token-file "${SKIFF_AGENT_TOKEN_FILE:-${K3S_AGENT_TOKEN_FILE:-}}"
     ! given config config-file c || return 0
     if [ "$COMMAND" = agent ] && ! given server url s; then
         die "an agent needs the URL of a server: SKIFF_URL=https://server:6443"

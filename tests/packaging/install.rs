@@ -161,6 +161,8 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         ("", "server --token-file token", "the token file token needs an absolute path"),
         ("", "server --token-file=./token", "the token file ./token needs an absolute path"),
         ("SKIFF_TOKEN_FILE=token", "", "the token file token needs an absolute path"),
+        ("", "server --agent-token-file agents", "the token file agents needs an absolute path"),
+        ("K3S_AGENT_TOKEN_FILE=agents", "", "the token file agents needs an absolute path"),
         ("SKIFF_TOKEN=x", "agent", "needs the URL of a server"),
         ("SKIFF_TOKEN=\"$(printf 'a\\nb')\"", "", "SKIFF_TOKEN contains a newline"),
         ("", "server --node-nmae x", "did you mean --node-name?"),
