@@ -101,10 +101,15 @@ impl Door {
 
     /// Sends the head of a request; the connection, the answer's head, and how its body begins.
     async fn ask(&self, head: &str) -> Result<(Stream, String), String> {
+        self.ask_with(head, "").await
+    }
+
+    /// The same with more header lines.
+    pub(crate) async fn ask_with(&self, head: &str, headers: &str) -> Result<(Stream, String), String> {
         let exchange = async {
             let unix = UnixStream::connect(&self.socket).await?;
             let mut stream = self.tls.connect(self.name.clone(), unix).await?;
-            stream.write_all(format!("{head} HTTP/1.1\r\nHost: test\r\n\r\n").as_bytes()).await?;
+            stream.write_all(format!("{head} HTTP/1.1\r\nHost: test\r\n{headers}\r\n").as_bytes()).await?;
             let mut answer = Vec::new();
             while !answer.ends_with(b"\r\n\r\n") {
                 answer.push(stream.read_u8().await?);

@@ -177,6 +177,10 @@ async fn a_server_reaches_its_nodes_and_much_data_needs_little_memory() {
         let refused = door.connect(target).await.expect_err(target);
         assert!(refused.starts_with(status) && refused.contains(part), "{target}: {refused}");
     }
+    // The supervisor waits a second for the body of a request that it refuses.
+    let began = Instant::now();
+    let (_, head) = door.ask_with("POST /ping", "Content-Length: 2\r\n").await.unwrap();
+    assert!(head.starts_with("HTTP/1.1 405 ") && began.elapsed().as_secs() >= 1, "{head}");
     let listed =
         server.skiff(&["node", "list", "--data-dir", &server.dir.join("data").display().to_string()]);
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
