@@ -156,7 +156,8 @@ write_checksums() (
 
 umask 022
 mkdir -p "$out"
-work="$(mktemp -d "$out/.new.XXXXXX")"
+# Absolute, since apt takes a relative path to be below its own folders.
+work="$(mktemp -d "$(realpath "$out")/.new.XXXXXX")"
 trap 'rm -rf "$work"' EXIT
 prefix="$work/prefix"
 for part in "${parts[@]}"; do
