@@ -107,7 +107,8 @@ fn a_cluster_is_measured_by_its_kubeconfig() {
         "--kubeconfig=data/server/cred/admin.kubeconfig --pods=2 --pending=0 --replicas=3000000000",
     );
     assert!(failed.contains("Deployment: "), "{failed}");
-    assert!(failed.contains("2 pods made") && failed.contains("P99"), "the results are lost: {failed}");
+    let (before_cleanup, _) = failed.split_once("cleaning up").expect("a cleanup");
+    assert!(before_cleanup.contains("2 pods made") && before_cleanup.contains("P99"), "no results: {failed}");
     assert_eq!(good(host, "get nodes -o name", ""), "node/real");
     wait_until_clean(host);
 

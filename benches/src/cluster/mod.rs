@@ -21,6 +21,8 @@ mod start;
 mod watch;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use http::{HeaderValue, Method};
@@ -122,7 +124,7 @@ pub async fn run(access: &Access, size: &Size, progress: impl Fn(&str)) -> Resul
 }
 
 /// Creates a namespace, fake nodes and pods, measures, and deletes it all, also if a step fails or `stop` completes.
-/// `progress` gets a line for each step and, before an error is returned, the results so far.
+/// `progress` gets a line for each step and, after an error or `stop`, the results so far.
 ///
 /// # Errors
 /// See [`Error`].
@@ -145,14 +147,34 @@ pub async fn measure(
     progress(&format!("measuring {} in the namespace {}", api.url(), scope.namespace));
 
     let mut run = Run { target, options, api, scope, results, background: JoinSet::new(), begun };
+    let mut stop = pin!(stop);
     let measured = tokio::select! {
         measured = run.steps(&progress) => measured,
-        () = stop => Err(Error::Interrupted),
+        () = &mut stop => Err(Error::Interrupted),
     };
+    // A large cleanup takes minutes, and whoever gives up on it keeps the results.
+    let shown = Once::new();
+    let show_results = || {
+        if !run.results.operations.is_empty() {
+            shown.call_once(|| progress(&format!("results of the completed steps:\n{}", run.results)));
+        }
+    };
+    if measured.is_err() {
+        show_results();
+    }
     progress("cleaning up");
-    let cleaned = run.clean_up().await;
-    if (measured.is_err() || cleaned.is_err()) && !run.results.operations.is_empty() {
-        progress(&format!("results of the completed steps:\n{}", run.results));
+    let cleaned = {
+        let mut cleanup = pin!(run.clean_up());
+        tokio::select! {
+            cleaned = &mut cleanup => cleaned,
+            () = &mut stop, if measured.is_ok() => {
+                show_results();
+                cleanup.await
+            }
+        }
+    };
+    if cleaned.is_err() {
+        show_results();
     }
     match cleaned {
         Ok(()) => measured.map(|()| run.results),
