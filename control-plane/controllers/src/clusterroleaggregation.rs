@@ -4,10 +4,11 @@
 
 use async_trait::async_trait;
 use serde::Deserialize;
+use serde_json::json;
 use skiff_kube::api::rbac::v1::{AggregationRule, ClusterRole};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::labels::Selector;
-use skiff_kube::{Cached, Error, Lister, ObjectKey};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey};
 
 use crate::manager::ControllerContext;
 
@@ -60,11 +61,15 @@ impl Controller for ClusterRoleAggregationController {
             }
         }
         if role.rules.as_deref().unwrap_or_default() != rules {
-            let set_rules = |role: &mut ClusterRole| {
-                role.rules = Some(rules.clone());
-                Ok(())
-            };
-            context.modify(&self.roles, &role, set_rules).await?;
+            // Deployment tools are told to ignore the fields of this manager by its name. With the UID, a role that
+            // was deleted meanwhile is not created again.
+            let configuration = json!({
+                "apiVersion": "rbac.authorization.k8s.io/v1",
+                "kind": "ClusterRole",
+                "metadata": { "name": key.name, "uid": role.uid(), "resourceVersion": role.meta().resource_version },
+                "rules": rules,
+            });
+            context.write(&self.roles, self.roles.resource().apply(key, self.name(), &configuration)).await?;
         }
         Ok(None)
     }

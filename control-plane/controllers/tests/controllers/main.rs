@@ -23,6 +23,7 @@ mod ranges;
 mod replicas;
 mod restore;
 mod revisions;
+mod roles;
 mod scheduling;
 mod servicelb;
 mod services;
