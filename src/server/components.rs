@@ -230,6 +230,15 @@ async fn start_api(
     let audited = api.clone();
     ports.spawn(async move { audited.run_audit_webhook().await });
     api.prepare().await;
+    let (running, mut stopping) = (api.clone(), stop.clone());
+    ports.spawn(async move {
+        tokio::select! {
+            () = stopping.wait() => running.withdraw().await,
+            () = running.run() => {}
+        }
+    });
+    // Controllers and add-ons would take a custom resource that is not served yet for one that is gone.
+    api.wait_for_crds().await;
     ports.spawn(api.clone().publish_identity(identity.node.clone()));
     for component in &config.components {
         let manager = Manager::new(api.clone(), *component, &identity.node);
@@ -261,13 +270,6 @@ async fn start_api(
             }
         });
     }
-    let (running, mut stopping) = (api, stop.clone());
-    ports.spawn(async move {
-        tokio::select! {
-            () = stopping.wait() => running.withdraw().await,
-            () = running.run() => {}
-        }
-    });
     let copy = config.kubeconfig.as_ref().map(|(path, _)| path.as_path());
     skiff_containerd::link_k3s_server_paths(config.layout.server(), copy);
     kubeconfig::write_with(&config.kubeconfig_options(), config.kubeconfig_copy, pki)

@@ -135,6 +135,10 @@ pub struct ApiServer {
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) ca_bundle: watch::Sender<String>,
     pub(crate) prepared: AtomicBool,
+    /// Whether `served` has the CRDs that were stored at the start.
+    pub(crate) crds_loaded: watch::Sender<bool>,
+    /// Whether `api_services` has the APIServices that were stored at the start.
+    pub(crate) api_services_loaded: AtomicBool,
     /// See [`ApiServer::terminate_watches_while`].
     pub(crate) datastore_lost: Mutex<watch::Receiver<bool>>,
 }
@@ -215,6 +219,8 @@ impl ApiServer {
             stop: options.stop,
             ca_bundle: watch::Sender::new(options.authorities),
             prepared: AtomicBool::new(false),
+            crds_loaded: watch::Sender::new(false),
+            api_services_loaded: AtomicBool::new(false),
             datastore_lost: Mutex::new(watch::channel(false).1),
         }))
     }
@@ -296,6 +302,20 @@ impl ApiServer {
 
     pub(crate) fn is_prepared(&self) -> bool {
         self.prepared.load(Ordering::Acquire)
+    }
+
+    /// Whether a stored CRD or APIService may not be served yet. Ask this before looking at what is served.
+    pub(crate) fn is_loading_apis(&self) -> bool {
+        !*self.crds_loaded.borrow() || !self.api_services_loaded.load(Ordering::Acquire)
+    }
+
+    /// Waits until [`ApiServer::run`] serves the CRDs that were stored at the start, or until shutdown.
+    pub async fn wait_for_crds(&self) {
+        let (mut loaded, mut stop) = (self.crds_loaded.subscribe(), self.stop.clone());
+        tokio::select! {
+            _ = async { loaded.wait_for(|loaded| *loaded).await.is_ok() } => {}
+            true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {}
+        }
     }
 
     /// The OIDC discovery document of the ServiceAccount issuer.

@@ -6,6 +6,7 @@
 //! Upstream: `k8s.io/kube-aggregator/pkg/controllers`.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -55,6 +56,11 @@ type Availability = HashMap<String, (Instant, ApiService)>;
 impl ApiServer {
     /// Runs the APIService controller until dropped.
     pub(crate) async fn run_apiservice_controller(&self) {
+        // Until then the APIServices of the CRDs look stale.
+        self.wait_for_crds().await;
+        if !*self.crds_loaded.borrow() {
+            return;
+        }
         loop {
             let Err(error) = self.watch_api_services().await else { return };
             tracing::warn!(%error, "APIService controller failed; retrying");
@@ -82,6 +88,7 @@ impl ApiServer {
                 Instant::now() + CHECK_INTERVAL.1
             });
             self.check_availability(&of, &all, &mut known).await;
+            self.api_services_loaded.store(true, Ordering::Release);
             let due = known.values().map(|(due, _)| *due).chain(again).min();
             tokio::select! {
                 batch = changes.next() => drop(batch?),

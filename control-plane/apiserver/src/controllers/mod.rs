@@ -30,16 +30,30 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl ApiServer {
     /// Creates the cluster's bootstrap objects, retrying until it succeeds, and then marks the server ready.
+    /// If CRDs are stored, `/readyz` also waits until [`ApiServer::run`] serves them.
     pub fn prepare(&self) -> BoxFuture<'_, ()> {
         async {
             while let Err(error) = recover(self.bootstrap()).await {
                 tracing::warn!(%error, "failed to create the cluster's bootstrap objects; retrying");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
+            if self.has_none("apiextensions.k8s.io", "customresourcedefinitions").await {
+                self.crds_loaded.send_replace(true);
+            }
+            if self.has_none("apiregistration.k8s.io", "apiservices").await {
+                self.api_services_loaded.store(true, Ordering::Release);
+            }
             self.prepared.store(true, Ordering::Release);
             tracing::info!("the Kubernetes API is ready");
         }
         .boxed()
+    }
+
+    /// Whether a resource is known to have no objects, so that nothing needs to wait for its controller.
+    async fn has_none(&self, group: &str, plural: &str) -> bool {
+        let Ok(target) = self.target(group, plural, "", "") else { return false };
+        let Ok(cache) = self.engine.caches.of(&target.resource) else { return false };
+        cache.objects("").await.is_ok_and(|(all, _)| all.is_empty())
     }
 
     /// Runs the built-in controllers, the endpoint reconciler, the reloading of authentication and the compactor

@@ -28,6 +28,8 @@ enum Check {
     Informers,
     /// The bootstrap objects exist.
     Bootstrap,
+    /// The stored CRDs are served.
+    Crds,
     Shutdown,
     Kms,
 }
@@ -46,12 +48,13 @@ pub(super) enum Failure {
 }
 
 /// The checks by upstream's names, and whether only `/readyz` has them. Upstream's others have no counterpart.
-const CHECKS: [(&str, Check, bool); 12] = [
+const CHECKS: [(&str, Check, bool); 13] = [
     ("ping", Check::Ping, false),
     ("etcd", Check::Datastore, false),
     ("etcd-readiness", Check::Datastore, true),
     ("kms-providers", Check::Kms, false),
     ("informer-sync", Check::Informers, true),
+    ("poststarthook/crd-informer-synced", Check::Crds, false),
     ("poststarthook/start-system-namespaces-controller", Check::Bootstrap, false),
     ("poststarthook/rbac/bootstrap-roles", Check::Bootstrap, false),
     ("poststarthook/scheduling/bootstrap-system-priority-classes", Check::Bootstrap, false),
@@ -154,8 +157,9 @@ impl ApiServer {
                 None => Ok(()),
             },
             Check::Bootstrap if !self.is_prepared() => Err(Failure::NotFinished),
+            Check::Crds if !*self.crds_loaded.borrow() => Err(Failure::NotFinished),
             Check::Shutdown if *self.stop.borrow() => Err(Failure::ShuttingDown),
-            Check::Ping | Check::Bootstrap | Check::Shutdown => Ok(()),
+            Check::Ping | Check::Bootstrap | Check::Crds | Check::Shutdown => Ok(()),
         }
     }
 

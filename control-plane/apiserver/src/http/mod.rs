@@ -277,6 +277,15 @@ impl ApiServer {
         }
     }
 
+    /// Whether a path below `/apis` names a group or version that the registry lacks.
+    fn has_unknown_group_version(&self, path: &str) -> bool {
+        let mut segments = path.split('/').filter(|segment| !segment.is_empty());
+        let (Some("apis"), Some(group)) = (segments.next(), segments.next()) else { return false };
+        let (version, registry) = (segments.next(), self.registry());
+        let mut of_group = registry.iter().filter(|resource| resource.group == group);
+        !of_group.any(|resource| version.is_none_or(|version| resource.version == version))
+    }
+
     /// Authorizes a request and passes it to its handler. `users` are the effective and the authenticated user.
     async fn route(
         &self,
@@ -287,6 +296,7 @@ impl ApiServer {
         state: &mut RequestState,
     ) -> Result<Response> {
         let path = parts.uri.path().to_owned();
+        let is_too_early = self.is_loading_apis() && self.has_unknown_group_version(&path);
         let api_services = self.api_services.borrow().clone();
         if let Some(api_service) = api_services.at(&path) {
             return self.serve_aggregated(api_service, info, (&user, real), parts, body, state).boxed().await;
@@ -306,6 +316,11 @@ impl ApiServer {
         let _seat = self
             .admit(&parts, real, &info.authorizer_attributes(&user), &info.version, &parameters, state)
             .await?;
+        // A 404 would tell a controller that its objects are gone.
+        if is_too_early {
+            let why = "the server is still loading its CustomResourceDefinitions and APIServices; try again";
+            return Err(Error::new(503, "ServiceUnavailable", why).retry_after(1));
+        }
         let Some(call) = call? else { return self.serve_non_resource(&parts, &info.path, &parameters).await };
         state.gzip = matches!(call.verb, Verb::Get | Verb::List) && gzip::is_wanted(&parts);
         // No handler needs the extensions.

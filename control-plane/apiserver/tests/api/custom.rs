@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::StreamExt;
 use serde_json::{Value, json};
+use skiff_apiserver::Config;
 use skiff_kube::{Lister, Loopback, ObjectKey};
 
 use crate::client::{Reply, Server, text};
@@ -329,6 +330,41 @@ async fn a_terminating_crd_refuses_creates_and_waits_for_its_objects() {
     let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
     server.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
     while definitions.told().await.0 != "DELETED" {}
+}
+
+#[tokio::test]
+async fn a_starting_server_does_not_take_custom_resources_for_gone() {
+    let first = server().await;
+    let (namespace, api_service) =
+        ("/api/v1/namespaces/depot", "/apis/apiregistration.k8s.io/v1/apiservices/v1.example.com");
+    let trains = "/apis/example.com/v1/namespaces/depot/trains";
+    let held = format!("{trains}/held");
+    first.post("/api/v1/namespaces", json!({ "metadata": { "name": "depot" } })).await.good();
+    let metadata = json!({ "name": "held", "finalizers": ["example.com/hold"] });
+    let train = json!({ "apiVersion": "example.com/v1", "kind": "Train", "metadata": metadata, "spec": { "line": "S1" } });
+    first.post(trains, train).await.good();
+    first.delete(namespace, json!({})).await.good();
+    while first.get(api_service).await.code != 200 {}
+    let registered = first.get(api_service).await.good();
+
+    let second = first.peer("192.0.2.2:6443", Config::default()).await;
+    for path in [held.as_str(), trains, "/apis/example.com/v1", "/apis/example.com"] {
+        let early = second.get(path).await;
+        assert_eq!(early.bad().0, 503, "{path}");
+        assert!(early.headers.contains_key("retry-after"), "{path}");
+    }
+    assert_eq!(second.get("/apis/apps/v1/namespaces/default/deployments/none").await.code, 404);
+    assert_eq!(second.get("/readyz").await.code, 500);
+
+    second.run();
+    second.api.wait_for_crds().await;
+    second.get("/readyz").await.good();
+    second.get(&held).await.good();
+    while second.get("/apis/example.org/v1").await.code != 404 {}
+    assert_eq!(second.get(api_service).await.good()["metadata"]["uid"], registered["metadata"]["uid"]);
+    assert_eq!(second.get(namespace).await.good()["status"]["phase"], "Terminating");
+    second.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
+    while second.get(namespace).await.code != 404 {}
 }
 
 /// A built-in controller changes the CRD that K3s or an earlier release has installed.

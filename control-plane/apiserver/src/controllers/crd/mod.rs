@@ -116,6 +116,7 @@ impl ApiServer {
             all = parse(cache.all(), all);
             // A CRD is served before its status says so.
             self.update_registry(&all, served);
+            self.crds_loaded.send_replace(true);
             let mut waits = false;
             for parsed in &all {
                 let name = parsed.stored.name();

@@ -208,6 +208,10 @@ impl ApiServer {
         if finalizers.is_none_or(|finalizers| !finalizers.contains(&FINALIZER.into())) {
             return Ok(true);
         }
+        // Content that is not served yet would outlive the namespace.
+        if self.is_loading_apis() {
+            return Ok(false);
+        }
         let terminating =
             Terminating { target: namespace.clone(), uid: object::text(found, "metadata.uid").to_owned() };
         let registry = self.registry();
