@@ -95,9 +95,13 @@ pub(super) async fn answer(
 ) -> Result<Response> {
     let wanted = WatchOptions::read(&encoder, parameters)?;
     let datastore_lost = server.datastore_lost.lock().clone();
+    // After a 429 client-go resumes its watch; after one that ends at once and empty, it lists everything again.
+    let refuse = |why: &str| go_away(error_response(&Error::too_many_requests(why), encoder.answer));
+    if *server.stop.borrow() {
+        return Ok(refuse("this server is shutting down"));
+    }
     if *datastore_lost.borrow() {
-        let error = Error::too_many_requests("the datastore is unavailable to this server");
-        return Ok(go_away(error_response(&error, encoder.answer)));
+        return Ok(refuse("the datastore is unavailable to this server"));
     }
     let resource = encoder.target.resource.clone();
     let cache = server.engine.caches.of(&resource)?;

@@ -90,3 +90,17 @@ async fn a_watch_ends_when_it_is_told_to() {
     let mut events = server.watch(&format!("{MAPS}?watch=1&timeoutSeconds=1")).await;
     assert_eq!(events.next().await, None);
 }
+
+#[tokio::test]
+async fn a_stopping_server_ends_watches_and_tells_new_ones_to_retry() {
+    let server = Server::start().await;
+    let made = server.config_map("a", json!({})).await;
+    let path = format!("{MAPS}?watch=1&resourceVersion={}", text(&made, "/metadata/resourceVersion"));
+    let mut events = server.watch(&path).await;
+    server.stop.send_replace(true);
+    while events.next().await.is_some() {}
+    let refused = server.get(&path).await;
+    assert_eq!(refused.bad(), (429, "TooManyRequests", "this server is shutting down"));
+    assert_eq!(refused.headers["retry-after"], "1");
+    server.get(MAPS).await.good();
+}
