@@ -26,6 +26,10 @@ use super::audit::AuditLog;
 use super::config::Config;
 use skiff_net::serve::Stop;
 
+/// As upstream's. `kubectl delete -f` still finds the objects that follow their Namespace in a manifest, and the
+/// other servers stop admitting new ones.
+const NAMESPACE_GRACE_PERIOD: Duration = Duration::from_secs(5);
+
 /// Creates the API server; `None` on an etcd-only server.
 ///
 /// # Errors
@@ -60,6 +64,7 @@ pub(super) fn start(
     let mut settings = config.apiserver.load()?;
     settings.secondary_service_cidr = config.network.service_cidrs.get(1).copied();
     settings.egress_selector_mode = config.network.egress_selector_mode;
+    settings.namespace_grace_period = NAMESPACE_GRACE_PERIOD;
     ApiServer::with_config(options, settings).map(Some)
 }
 

@@ -93,6 +93,8 @@ pub struct Config {
     pub prefers_external_ip: bool,
     /// The names and values that `/flagz` shows.
     pub flags: Vec<(String, String)>,
+    /// How long the content of a terminating namespace is left alone; by default not at all.
+    pub namespace_grace_period: Duration,
 }
 
 /// Serves the Kubernetes API.
@@ -118,6 +120,7 @@ pub struct ApiServer {
     pub(crate) flow_control: FlowControl,
     pub(crate) request_timeout: Duration,
     pub(crate) prefers_external_ip: bool,
+    pub(crate) namespace_grace_period: Duration,
     pub(crate) version: Value,
     pub(crate) zpages: ZPages,
     pub(crate) address: String,
@@ -207,6 +210,7 @@ impl ApiServer {
             flow_control: FlowControl::new(options.seats),
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
             prefers_external_ip: config.prefers_external_ip,
+            namespace_grace_period: config.namespace_grace_period,
             zpages: ZPages::new("kube-apiserver", crate::object::text(&version, "gitVersion"), config.flags),
             version,
             address: options.address,

@@ -1,8 +1,11 @@
 //! What every namespace has, and how one goes.
 
+use std::time::{Duration, Instant};
+
 use axum::Router;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skiff_apiserver::Config;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::client::Server;
@@ -50,6 +53,23 @@ async fn a_namespace_has_an_account_and_goes_with_all_that_is_in_it() {
     assert!(told.contains("example.com/hold in 1 resource instances"), "{told}");
     server.patch(&secret, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
     while events.told().await.0 != "DELETED" {}
+}
+
+/// `kubectl delete -f` goes through a manifest in order, and fails on an object that is gone.
+#[tokio::test]
+async fn content_outlasts_the_grace_period_of_its_namespace() {
+    let (mut config, grace) = (Config::default(), Duration::from_secs(1));
+    config.namespace_grace_period = grace;
+    let server = Server::with_config(config).await;
+    server.run();
+    server.post(NAMESPACES, json!({ "metadata": { "name": "a" } })).await.good();
+    let secrets = format!("{NAMESPACES}/a/secrets");
+    server.post(&secrets, json!({ "metadata": { "name": "s" } })).await.good();
+    let mut events = server.watch(&format!("{secrets}?watch=1")).await;
+    let began = Instant::now();
+    server.delete(&format!("{NAMESPACES}/a"), json!({})).await.good();
+    while events.told().await.0 != "DELETED" {}
+    assert!(began.elapsed() >= grace, "{:?}", began.elapsed());
 }
 
 #[tokio::test]

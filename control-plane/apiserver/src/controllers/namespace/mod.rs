@@ -9,12 +9,13 @@
 mod aggregated;
 mod remaining;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -63,6 +64,19 @@ impl Terminating {
 struct Workers {
     defaults: Semaphore,
     deletions: Semaphore,
+    /// By name: the UID of a terminating namespace, and when this server first saw it terminating.
+    noticed: Mutex<HashMap<String, (String, Instant)>>,
+}
+
+impl Workers {
+    /// When a namespace was first seen terminating. Its deletionTimestamp is of another server's clock.
+    fn notice(&self, name: &str, uid: &str) -> Instant {
+        let mut noticed = self.noticed.lock();
+        let known = noticed.get(name).filter(|(known, _)| known == uid);
+        let since = known.map_or_else(Instant::now, |(_, since)| *since);
+        noticed.insert(name.to_owned(), (uid.to_owned(), since));
+        since
+    }
 }
 
 /// The backoff shared by all requeued namespaces.
@@ -110,8 +124,11 @@ impl ApiServer {
         let mut due: BTreeSet<String> = all.iter().map(|namespace| namespace.name().to_owned()).collect();
         let mut waiting = BTreeSet::<String>::new();
         let mut requeue = Requeue { pause: REQUEUE_DELAY.0, next: Instant::now() };
-        let workers =
-            Workers { defaults: Semaphore::new(1), deletions: Semaphore::new(CONCURRENT_DELETIONS) };
+        let workers = Workers {
+            defaults: Semaphore::new(1),
+            deletions: Semaphore::new(CONCURRENT_DELETIONS),
+            noticed: Mutex::default(),
+        };
         let mut reconciles = FuturesUnordered::new();
         // As in a workqueue, a namespace that is due during its reconcile gets another one afterwards.
         let (mut processing, mut dirty) = (BTreeSet::<String>::new(), BTreeSet::<String>::new());
@@ -166,15 +183,24 @@ impl ApiServer {
         let worker = workers.defaults.acquire().await;
         let namespace = self.target("", "namespaces", "", name)?;
         let found = match self.engine.get(&namespace, false).boxed().await {
-            Err(error) if error.is_not_found() => return Ok(true),
+            Err(error) if error.is_not_found() => {
+                workers.noticed.lock().remove(name);
+                return Ok(true);
+            }
             found => found?.value()?,
         };
         let is_terminating = object::at(&found, "metadata.deletionTimestamp").is_some();
         let done = if is_terminating {
             drop(worker);
+            let since = workers.notice(name, object::text(&found, "metadata.uid"));
+            let rest = self.namespace_grace_period.saturating_sub(since.elapsed());
+            if !rest.is_zero() {
+                tokio::time::sleep(rest).boxed().await;
+            }
             let _worker = workers.deletions.acquire().await;
             self.delete_namespace_content(&namespace, &found).boxed().await
         } else {
+            workers.noticed.lock().remove(name);
             self.ensure_namespace_defaults(name).boxed().await.map(|()| true)
         };
         match done {
