@@ -62,6 +62,18 @@ pub(super) fn warn_of_components(settings: &Settings, warnings: &mut Vec<String>
                 .to_owned(),
         );
     }
+    let cni_does_more = settings.text("flannel-backend") == "none"
+        && (settings.bool("disable-network-policy") || settings.bool("disable-kube-proxy"));
+    let dns_is_chosen = settings.given("cluster-dns-provider")
+        || settings.list("disable").iter().any(|name| name == "coredns");
+    if cni_does_more && !dns_is_chosen {
+        warnings.push(
+            "the built-in DNS has no pods, so your CNI blocks it where a NetworkPolicy allows only the pods of \
+             kube-dns, and its service proxy finds no endpoints: set cluster-dns-provider on every server to \
+             coredns, or to builtin to keep it without this warning"
+                .to_owned(),
+        );
+    }
 }
 
 pub(super) fn critical(settings: &Settings, agent_token: Option<&str>) -> critical::Settings {

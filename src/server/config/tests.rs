@@ -236,6 +236,22 @@ fn files_that_k3s_starts_with_are_accepted_and_what_has_no_effect_is_named() {
 }
 
 #[test]
+fn a_cni_with_its_own_policies_or_proxy_is_warned_of_the_built_in_dns() {
+    for (text, warns) in [
+        ("flannel-backend: none\ndisable-network-policy: true", true),
+        ("flannel-backend: none\ndisable-kube-proxy: true", true),
+        ("flannel-backend: none", false),
+        ("disable-network-policy: true", false),
+        ("flannel-backend: none\ndisable-network-policy: true\ncluster-dns-provider: coredns", false),
+        ("flannel-backend: none\ndisable-network-policy: true\ncluster-dns-provider: builtin", false),
+        ("flannel-backend: none\ndisable-network-policy: true\ndisable: [traefik, coredns]", false),
+    ] {
+        let warnings = from_file(text).warnings.concat();
+        assert_eq!(warnings.contains("the built-in DNS has no pods"), warns, "{text}\n{warnings}");
+    }
+}
+
+#[test]
 fn a_mode_or_a_group_alone_selects_the_default_copy_of_the_kubeconfig() {
     let copy = |text| {
         let config = from_file(text);
