@@ -12,6 +12,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::Extensions;
 use futures::TryFutureExt;
+use futures::future::MapOk;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, DATE};
 use hyper::service::Service;
@@ -25,6 +26,7 @@ use tokio::sync::Notify;
 
 use super::authority::AuthorityRepair;
 use super::bind::Socket;
+use super::body::NonEmpty;
 use super::coalesce::{CoalescingWriter, drive};
 use super::keepalive::KeepaliveEnforcer;
 use super::requests::{RequestExecutor, Requests};
@@ -182,8 +184,8 @@ async fn serve<S>(
         port.options.min_ping_interval,
     )));
     // With upgrades, for the gateway's WebSockets.
-    let connection = builder
-        .serve_connection_with_upgrades::<_, _, axum::body::Body>(TokioIo::new(stream.clone()), service);
+    let connection =
+        builder.serve_connection_with_upgrades::<_, _, NonEmpty>(TokioIo::new(stream.clone()), service);
     tokio::pin!(connection);
     let closing = async {
         tokio::select! {
@@ -216,11 +218,19 @@ struct Dispatcher {
 }
 
 impl Service<Request<Incoming>> for Dispatcher {
-    type Response = Response<Body>;
+    type Response = Response<NonEmpty>;
     type Error = Infallible;
-    type Future = ResponseFuture;
+    type Future = MapOk<ResponseFuture, fn(Response<Body>) -> Response<NonEmpty>>;
 
-    fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let without_empty_chunks: fn(Response<Body>) -> Response<NonEmpty> =
+            |response| response.map(NonEmpty);
+        self.dispatch(request).map_ok(without_empty_chunks)
+    }
+}
+
+impl Dispatcher {
+    fn dispatch(&self, mut request: Request<Incoming>) -> ResponseFuture {
         if let Some(client) = &self.client {
             (self.identify)(client, request.extensions_mut());
         }

@@ -4,6 +4,7 @@
 mod access;
 mod authority;
 mod bind;
+mod body;
 mod coalesce;
 mod connection;
 mod frames;

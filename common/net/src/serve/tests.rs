@@ -146,3 +146,19 @@ async fn a_handler_closes_an_http2_connection_with_the_connection_header() {
     }
     assert!(tokio::time::timeout(Duration::from_secs(60), connection).await.is_ok());
 }
+
+#[tokio::test]
+async fn empty_chunks_do_not_end_an_http2_connection() {
+    let chunks = || futures::stream::iter(["", "one", ""].map(Ok::<_, std::convert::Infallible>));
+    let sparse = get(move || async move { axum::body::Body::from_stream(chunks()) });
+    let (address, _trigger, _task) = start(Router::new().route("/", sparse));
+    let io = hyper_util::rt::TokioIo::new(TcpStream::connect(address).await.unwrap());
+    let (mut sender, connection) =
+        hyper::client::conn::http2::handshake(hyper_util::rt::TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+    for _ in 0..150 {
+        let request = hyper::Request::get(format!("http://{address}/")).body(axum::body::Body::empty());
+        let body = sender.send_request(request.unwrap()).await.unwrap().into_body();
+        assert_eq!(axum::body::to_bytes(axum::body::Body::new(body), 10).await.unwrap(), "one");
+    }
+}
