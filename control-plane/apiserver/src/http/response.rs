@@ -21,7 +21,9 @@ use crate::error::Error;
 
 /// Encodes an error as a Status in the negotiated format.
 pub(super) fn error_response(error: &Error, wanted: ResponseFormat) -> Response {
-    if error.code() >= 500 {
+    // Every start tells its first clients of custom resources to retry.
+    let is_starting = error.code() == 503 && error.retry_seconds().is_some();
+    if error.code() >= 500 && !is_starting {
         tracing::warn!(%error, code = error.code(), "API request failed");
     }
     let status = error.status();
