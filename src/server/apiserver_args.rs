@@ -155,6 +155,7 @@ impl ApiServerArgs {
         let mut config = skiff_apiserver::Config::default();
         config.request_timeout = self.request_timeout;
         config.prefers_external_ip = self.prefers_external_ip;
+        config.log_blocked_for = Some(skiff_telemetry::logging::blocked_for);
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
         config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
             .map_err(|error| format!("--{FLAG}: {error}"))?;

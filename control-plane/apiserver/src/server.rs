@@ -95,6 +95,8 @@ pub struct Config {
     pub flags: Vec<(String, String)>,
     /// How long the content of a terminating namespace is left alone; by default not at all.
     pub namespace_grace_period: Duration,
+    /// Tells the health check `log` how long the current write to the log has taken.
+    pub log_blocked_for: Option<fn() -> Duration>,
 }
 
 /// Serves the Kubernetes API.
@@ -121,6 +123,7 @@ pub struct ApiServer {
     pub(crate) request_timeout: Duration,
     pub(crate) prefers_external_ip: bool,
     pub(crate) namespace_grace_period: Duration,
+    pub(crate) log_blocked_for: Option<fn() -> Duration>,
     pub(crate) version: Value,
     pub(crate) zpages: ZPages,
     pub(crate) address: String,
@@ -142,6 +145,8 @@ pub struct ApiServer {
     pub(crate) crds_loaded: watch::Sender<bool>,
     /// Whether `api_services` has the APIServices that were stored at the start.
     pub(crate) api_services_loaded: AtomicBool,
+    /// Whether the local ones among those were updated, or that was tried. It waits for no aggregated API server.
+    pub(crate) api_services_registered: AtomicBool,
     /// See [`ApiServer::terminate_watches_while`].
     pub(crate) datastore_lost: Mutex<watch::Receiver<bool>>,
 }
@@ -211,6 +216,7 @@ impl ApiServer {
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
             prefers_external_ip: config.prefers_external_ip,
             namespace_grace_period: config.namespace_grace_period,
+            log_blocked_for: config.log_blocked_for,
             zpages: ZPages::new("kube-apiserver", crate::object::text(&version, "gitVersion"), config.flags),
             version,
             address: options.address,
@@ -225,6 +231,7 @@ impl ApiServer {
             prepared: AtomicBool::new(false),
             crds_loaded: watch::Sender::new(false),
             api_services_loaded: AtomicBool::new(false),
+            api_services_registered: AtomicBool::new(false),
             datastore_lost: Mutex::new(watch::channel(false).1),
         }))
     }

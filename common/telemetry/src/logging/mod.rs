@@ -10,7 +10,7 @@ use std::fmt::{self, Write as _};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use parking_lot::Mutex;
@@ -30,6 +30,9 @@ pub const DEFAULT: &str = "default";
 pub const JOURNAL: &str = "systemd/journal";
 const STDERR: [&str; 2] = ["stderr", "/dev/stderr"];
 const STDOUT: [&str; 2] = ["stdout", "/dev/stdout"];
+
+/// When the write that is under way began.
+static WRITING_SINCE: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -117,15 +120,21 @@ pub fn start(options: &LogOptions) -> Result<(), String> {
         // A prefix: it covers every `skiff_*` crate.
         .with_target("skiff", options.level)
         .with_target("openraft", openraft);
-    let lines = Lines { json: options.json, outputs: Mutex::new(outputs) };
+    let lines = Lines { json: options.json, outputs: Mutex::new(outputs), writing_since: &WRITING_SINCE };
     tracing::subscriber::set_global_default(Registry::default().with(lines.with_filter(filter)))
         .map_err(|e| e.to_string())
+}
+
+/// How long the write that is under way has taken, as to a pipe that nobody reads; zero if there is none.
+pub fn blocked_for() -> Duration {
+    WRITING_SINCE.lock().map_or(Duration::ZERO, |since| since.elapsed())
 }
 
 /// Writes events as lines.
 struct Lines {
     json: bool,
     outputs: Mutex<Vec<Box<dyn Write + Send>>>,
+    writing_since: &'static Mutex<Option<Instant>>,
 }
 
 impl<S: Subscriber> Layer<S> for Lines {
@@ -133,10 +142,13 @@ impl<S: Subscriber> Layer<S> for Lines {
         let mut fields = Fields::default();
         event.record(&mut fields);
         let line = render(self.json, SystemTime::now(), event, fields);
-        for output in self.outputs.lock().iter_mut() {
+        let mut outputs = self.outputs.lock();
+        *self.writing_since.lock() = Some(Instant::now());
+        for output in outputs.iter_mut() {
             // A full disk or a closed pipe must not end the process.
             let _ = output.write_all(line.as_bytes()).and_then(|()| output.flush());
         }
+        *self.writing_since.lock() = None;
     }
 }
 
@@ -237,7 +249,9 @@ mod tests {
 
     fn logged(json: bool) -> String {
         let shared = Shared::default();
-        let lines = Lines { json, outputs: Mutex::new(vec![Box::new(shared.clone())]) };
+        static UNREAD: Mutex<Option<Instant>> = Mutex::new(None);
+        let lines =
+            Lines { json, outputs: Mutex::new(vec![Box::new(shared.clone())]), writing_since: &UNREAD };
         tracing::subscriber::with_default(Registry::default().with(lines), || {
             tracing::warn!(member_id = "8e9e05c52164694d", count = 3, "lost \"{}\"", "peer");
         });
@@ -255,6 +269,26 @@ mod tests {
         assert!(line["caller"].as_str().unwrap().starts_with("logging/mod.rs:"), "{line}");
         assert!(line["ts"].as_str().unwrap().ends_with('Z'));
         assert_eq!(text.matches('\n').count(), 1);
+    }
+
+    #[test]
+    fn a_write_that_hangs_shows_until_it_ends() {
+        let shared = Shared::default();
+        let lines = Lines {
+            json: false,
+            outputs: Mutex::new(vec![Box::new(shared.clone())]),
+            writing_since: &WRITING_SINCE,
+        };
+        let held = shared.0.lock();
+        let writer = std::thread::spawn(move || {
+            tracing::subscriber::with_default(Registry::default().with(lines), || tracing::warn!("held up"));
+        });
+        while blocked_for().is_zero() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        drop(held);
+        writer.join().unwrap();
+        assert_eq!(blocked_for(), Duration::ZERO);
     }
 
     #[test]

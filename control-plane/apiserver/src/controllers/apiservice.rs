@@ -79,11 +79,13 @@ impl ApiServer {
         loop {
             let all = cache.all();
             // A failed write must not block the availability checks.
-            let registered = match self.publish_authentication_config().await {
-                Ok(()) => self.register_local(&of, &all).await,
-                error => error,
-            };
-            let again = registered.err().map(|error| {
+            let (published, registered) = futures::join!(self.publish_authentication_config(), async {
+                let registered = self.register_local(&of, &all).await;
+                // Readiness does not wait for the ConfigMap, whose write a webhook may hold up.
+                self.api_services_registered.store(true, Ordering::Release);
+                registered
+            });
+            let again = registered.and(published).err().map(|error| {
                 tracing::warn!(%error, "failed to register local APIServices or publish extension-apiserver-authentication; retrying");
                 Instant::now() + CHECK_INTERVAL.1
             });

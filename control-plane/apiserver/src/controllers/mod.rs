@@ -30,7 +30,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl ApiServer {
     /// Creates the cluster's bootstrap objects, retrying until it succeeds, and then marks the server ready.
-    /// If CRDs are stored, `/readyz` also waits until [`ApiServer::run`] serves them.
+    /// If CRDs or APIServices are stored, `/readyz` also waits until [`ApiServer::run`] has read them.
     pub fn prepare(&self) -> BoxFuture<'_, ()> {
         async {
             while let Err(error) = recover(self.bootstrap()).await {
@@ -42,6 +42,7 @@ impl ApiServer {
             }
             if self.has_none("apiregistration.k8s.io", "apiservices").await {
                 self.api_services_loaded.store(true, Ordering::Release);
+                self.api_services_registered.store(true, Ordering::Release);
             }
             self.prepared.store(true, Ordering::Release);
             tracing::info!("the Kubernetes API is ready");

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -18,18 +19,24 @@ use crate::server::ApiServer;
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 /// How long a check may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long one write to the log may take.
+const LOG_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What a check looks at.
 #[derive(Clone, Copy)]
 enum Check {
     Ping,
+    /// No write to the log hangs.
+    Log,
     Datastore,
     /// The caches that authorization reads are filled.
     Informers,
-    /// The bootstrap objects exist.
+    /// The bootstrap objects exist, and the allocations of Services are repaired.
     Bootstrap,
     /// The stored CRDs are served.
     Crds,
+    /// The APIService controller has been through the stored APIServices, if there were any.
+    ApiServices,
     Shutdown,
     Kms,
 }
@@ -41,19 +48,28 @@ pub(super) enum Failure {
     Fault(String),
     #[error("the datastore is not responding")]
     Unresponsive,
+    #[error("logging blocked")]
+    LogBlocked,
     #[error("not finished")]
     NotFinished,
     #[error("process is shutting down")]
     ShuttingDown,
 }
 
-/// The checks by upstream's names, and whether only `/readyz` has them. Upstream's others have no counterpart.
-const CHECKS: [(&str, Check, bool); 13] = [
+/// The checks by upstream's names, and whether only `/readyz` has them. Several of upstream's hooks are one step
+/// here, and its others have no counterpart.
+const CHECKS: [(&str, Check, bool); 28] = [
     ("ping", Check::Ping, false),
+    ("log", Check::Log, false),
     ("etcd", Check::Datastore, false),
     ("etcd-readiness", Check::Datastore, true),
     ("kms-providers", Check::Kms, false),
     ("informer-sync", Check::Informers, true),
+    ("poststarthook/generic-apiserver-start-informers", Check::Bootstrap, false),
+    ("poststarthook/storage-readiness", Check::Bootstrap, false),
+    ("poststarthook/start-apiserver-admission-initializer", Check::Crds, false),
+    ("poststarthook/start-apiextensions-informers", Check::Crds, false),
+    ("poststarthook/start-apiextensions-controllers", Check::Crds, false),
     ("poststarthook/crd-informer-synced", Check::Crds, false),
     ("poststarthook/start-system-namespaces-controller", Check::Bootstrap, false),
     ("poststarthook/rbac/bootstrap-roles", Check::Bootstrap, false),
@@ -61,6 +77,15 @@ const CHECKS: [(&str, Check, bool); 13] = [
     ("poststarthook/priority-and-fairness-config-producer", Check::Bootstrap, false),
     ("poststarthook/bootstrap-controller", Check::Bootstrap, false),
     ("poststarthook/start-kubernetes-service-cidr-controller", Check::Bootstrap, false),
+    ("poststarthook/start-service-ip-repair-controllers", Check::Bootstrap, false),
+    ("poststarthook/start-cluster-authentication-info-controller", Check::ApiServices, false),
+    ("poststarthook/start-kube-aggregator-informers", Check::ApiServices, false),
+    ("poststarthook/apiservice-registration-controller", Check::ApiServices, false),
+    ("poststarthook/apiservice-status-local-available-controller", Check::ApiServices, false),
+    ("poststarthook/apiservice-status-remote-available-controller", Check::ApiServices, false),
+    ("poststarthook/apiservice-openapi-controller", Check::ApiServices, false),
+    ("poststarthook/kube-apiserver-autoregistration", Check::ApiServices, false),
+    ("autoregister-completion", Check::ApiServices, false),
     ("shutdown", Check::Shutdown, true),
 ];
 
@@ -158,8 +183,19 @@ impl ApiServer {
             },
             Check::Bootstrap if !self.is_prepared() => Err(Failure::NotFinished),
             Check::Crds if !*self.crds_loaded.borrow() => Err(Failure::NotFinished),
+            Check::ApiServices if !self.api_services_registered.load(Ordering::Acquire) => {
+                Err(Failure::NotFinished)
+            }
+            Check::Log if self.log_blocked_for.is_some_and(|blocked_for| blocked_for() > LOG_TIMEOUT) => {
+                Err(Failure::LogBlocked)
+            }
             Check::Shutdown if *self.stop.borrow() => Err(Failure::ShuttingDown),
-            Check::Ping | Check::Bootstrap | Check::Crds | Check::Shutdown => Ok(()),
+            Check::Ping
+            | Check::Log
+            | Check::Bootstrap
+            | Check::Crds
+            | Check::ApiServices
+            | Check::Shutdown => Ok(()),
         }
     }
 

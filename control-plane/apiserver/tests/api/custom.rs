@@ -355,9 +355,12 @@ async fn a_starting_server_does_not_take_custom_resources_for_gone() {
     }
     assert_eq!(second.get("/apis/apps/v1/namespaces/default/deployments/none").await.code, 404);
     assert_eq!(second.get("/readyz").await.code, 500);
+    let registration = "/readyz/autoregister-completion";
+    assert_eq!(second.get(registration).await.code, 500);
 
     second.run();
     second.api.wait_for_crds().await;
+    while second.get(registration).await.code != 200 {}
     second.get("/readyz").await.good();
     second.get(&held).await.good();
     while second.get("/apis/example.org/v1").await.code != 404 {}

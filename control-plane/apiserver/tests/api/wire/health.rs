@@ -1,6 +1,9 @@
 //! Named health checks, and `componentstatuses`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
+use skiff_apiserver::Config;
 
 use super::{tables, warnings};
 use crate::client::Server;
@@ -10,6 +13,7 @@ async fn checks_can_be_named_and_excluded() {
     let server = Server::start().await;
     for path in [
         "/livez/ping",
+        "/livez/log",
         "/healthz/etcd",
         "/readyz/etcd-readiness",
         "/readyz/informer-sync",
@@ -38,6 +42,16 @@ async fn checks_can_be_named_and_excluded() {
         page.as_str().unwrap().starts_with("[+]ping ok\n") && page.as_str().unwrap().ends_with(end),
         "{page}"
     );
+}
+
+#[tokio::test]
+async fn a_server_whose_log_hangs_is_not_live() {
+    let mut config = Config::default();
+    config.log_blocked_for = Some(|| Duration::from_secs(121));
+    let server = Server::with_config(config).await;
+    assert_eq!(server.get("/livez/log").await.body, "internal server error: logging blocked\n");
+    assert_eq!(server.get("/livez").await.code, 500);
+    server.get("/livez?exclude=log").await.good();
 }
 
 #[tokio::test]
