@@ -107,7 +107,7 @@ fn a_generic_ephemeral_volume_gets_its_host_path() {
 }
 
 #[test]
-fn a_device_that_hangs_holds_up_nothing_and_is_then_formatted_and_measured() {
+fn a_device_that_hangs_holds_up_nothing_and_is_then_formatted_expanded_and_measured() {
     let ns = cluster().namespace("pv-device");
     let (device, file) = loop_device(&ns);
     create_claim(&ns, "data", &format!("local: {{path: {device}}}"));
@@ -121,9 +121,20 @@ fn a_device_that_hangs_holds_up_nothing_and_is_then_formatted_and_measured() {
     assert!(!ns.delete_pod("stuck").runs("main"));
     wait_cleaned_up(&ns, stuck.uid());
 
+    // As a resizer leaves them.
+    let (claim, size) = (ns.path("persistentvolumeclaims/data"), json!({"storage": "16Mi"}));
+    ns.api
+        .patch(&format!("/api/v1/persistentvolumes/{}-data", ns.name), &json!({"spec": {"capacity": size}}));
+    let pending = json!({"status": {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}});
+    ns.api.patch(&format!("{claim}/status"), &pending);
+
     ns.create_pod("box", &spec);
     file.unlock().unwrap();
     let pod = ns.wait_ready("box");
+    eventually("the claim is expanded", || {
+        let status = ns.api.get(&claim)?["status"].clone();
+        require(status["capacity"] == size && status["allocatedResourceStatuses"].is_null(), &status)
+    });
     let proxy = format!("{}/proxy", ns.node.path());
     let stats = eventually("the summary has the file", || {
         let summary = ns.api.get(&format!("{proxy}/stats/summary"))?;

@@ -4,6 +4,7 @@
 
 mod claim;
 mod exclusive;
+mod expand;
 mod set_up;
 mod stats;
 mod tear_down;
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skiff_kube::core::{self, CSIVolumeSource, NFSVolumeSource, Pod};
-use skiff_kube::{pod, storage};
+use skiff_kube::{Task, pod, storage};
 use skiff_volumes::{Mounter, PodVolumes, Volume};
 use tokio::sync::watch;
 
@@ -67,6 +68,7 @@ struct Ready {
     /// A group that the PersistentVolume gives the containers.
     gid: Option<i64>,
     csi: Option<skiff_csi::Mount>,
+    _expander: Option<Task>,
     _tracked: Option<skiff_stats::Tracked>,
     _metrics: Option<Box<skiff_volumes::VolumeMetrics>>,
 }
@@ -77,7 +79,7 @@ pub(crate) struct VolumeManager {
     handle: Arc<PodHandle>,
     mounter: Mounter,
     states: BTreeMap<Key, State>,
-    /// Closed while no set-up runs. A job that is dropped ends a moment later.
+    /// Closed while no set-up or expander runs. A job that is dropped ends a moment later.
     operations: watch::Sender<()>,
     tear_down: Option<TearDown>,
 }

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::claim::{self, Claim, ClaimError};
-use super::{History, Ready, Source, exclusive, stats};
+use super::{History, Ready, Source, exclusive, expand, stats};
 use crate::context::Context;
 use crate::job::blocking;
 
@@ -129,12 +129,13 @@ impl Operation {
         } else if let Some(source) = spec.local.as_ref().filter(|_| is_block) {
             let path = self.watched(self.mounter.local_device(source)).await;
             let path = path.map_err(|error| Failure::Map(name.to_owned(), error))?;
-            Ok(Ready { path, is_block, ..Ready::default() })
+            Ok(Ready { path, is_block, _expander: expand::start(self, &volume), ..Ready::default() })
         } else if is_block {
             Err(Failure::NoBlock(name.to_owned(), claim::source_kind(&spec)))
         } else if let Some(source) = &spec.local {
             let mounted = self.watched(self.mounter.local(name, source, &options)).await.map_err(failed)?;
-            Ok(Ready { relabel: !mounted.read_only, ..self.mounted(mounted) })
+            let expander = if mounted.read_only { None } else { expand::start(self, &volume) };
+            Ok(Ready { relabel: !mounted.read_only, _expander: expander, ..self.mounted(mounted) })
         } else if let Some(source) = &spec.nfs {
             Ok(self.mounted(self.watched(self.mounter.nfs(name, source, &options)).await.map_err(failed)?))
         } else if let Some(source) = &spec.host_path {

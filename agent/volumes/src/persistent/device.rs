@@ -5,6 +5,7 @@
 
 use std::fs::{File, TryLockError};
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -67,6 +68,29 @@ pub(super) fn format_and_mount(
         Err(_) if options.read_only && in_use => mount(false),
         mounted => mounted,
     }
+}
+
+/// Grows the filesystem that is mounted at `target` to the size of its device. Upstream: `ResizeFs`.
+pub(super) fn grow(path: &Path, target: &Path, cancel: &Cancel) -> Result<(), VolumeError> {
+    let device = Device::lock(path, cancel)?;
+    let refuse = |reason: String| Err(VolumeError::Device { path: path.to_owned(), reason });
+    let Content::Filesystem(found) = device.probe(cancel)? else {
+        return refuse("has no filesystem".to_owned());
+    };
+    let program = match found.as_str() {
+        "ext2" | "ext3" | "ext4" => {
+            // resize2fs takes the device, and `path` may be a link that leads to another by now.
+            let mounted = target.metadata().context("inspect", target)?.dev();
+            if device.file.metadata().context("inspect", path)?.rdev() != mounted {
+                return refuse("is not the one that is mounted".to_owned());
+            }
+            Program::new("resize2fs").args([path])
+        }
+        "xfs" => Program::new("xfs_growfs").args(["-d"]).args([target]),
+        "btrfs" => Program::new("btrfs").args(["filesystem", "resize", "max"]).args([target]),
+        other => return refuse(format!("contains {other}, which cannot be expanded")),
+    };
+    program.run_to_end(&device.file)?.success()
 }
 
 enum Content {

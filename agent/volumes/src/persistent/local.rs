@@ -47,6 +47,24 @@ pub(super) fn set_up(
     })
 }
 
+pub(super) fn expand(
+    target: &Target,
+    source: &LocalVolumeSource,
+    cancel: &Cancel,
+) -> Result<(), VolumeError> {
+    let path = absolute("local path", &source.path)?;
+    let kind = fs::metadata(&path).context("find", &path)?.file_type();
+    if kind.is_dir() {
+        Ok(())
+    } else if !kind.is_block_device() {
+        Err(VolumeError::LocalPathType { path, expected: "directory or block device" })
+    } else if target.is_mounted()? {
+        device::grow(&path, &target.dir, cancel)
+    } else {
+        Err(VolumeError::Device { path, reason: "is not mounted".to_owned() })
+    }
+}
+
 pub(super) fn raw_device(source: &LocalVolumeSource) -> Result<PathBuf, VolumeError> {
     let path = absolute("local path", &source.path)?;
     if !fs::metadata(&path).context("find", &path)?.file_type().is_block_device() {

@@ -118,6 +118,12 @@ impl Mounter {
         self.run(move |cancel| local::set_up(&target, &source, &options, cancel)).await
     }
 
+    /// Grows the filesystem that [`Mounter::local`] has mounted to the size of its device. A directory has none.
+    pub async fn expand_local(&self, name: &str, source: &LocalVolumeSource) -> Result<(), VolumeError> {
+        let (target, source) = (self.target(layout::LOCAL, name)?, source.clone());
+        self.run(move |cancel| local::expand(&target, &source, cancel)).await
+    }
+
     /// The device of a local PersistentVolume in volumeMode Block.
     pub async fn local_device(&self, source: &LocalVolumeSource) -> Result<PathBuf, VolumeError> {
         let source = source.clone();

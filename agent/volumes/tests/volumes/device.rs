@@ -68,6 +68,27 @@ fn a_blank_device_is_formatted_once_and_shared() {
 }
 
 #[test]
+fn a_mounted_filesystem_grows_with_its_device() {
+    in_mount_namespace(async |node| {
+        let (disk, mounter) = (Disk::new(node), Mounter::new(node.pod_dir.clone()));
+        let source = LocalVolumeSource { path: disk.path.display().to_string(), fs_type: None };
+        let error = mounter.expand_local("pv", &source).await.unwrap_err();
+        assert!(error.to_string().ends_with("is not mounted"), "{error}");
+        let path = mounter.local("pv", &source, &MountOptions::default()).await.unwrap().path;
+        mounter.expand_local("pv", &source).await.unwrap();
+
+        let blocks = statvfs(&path).unwrap().f_blocks;
+        File::options().write(true).open(node.scratch.join("disk.img")).unwrap().set_len(32 << 20).unwrap();
+        run("losetup", &["--set-capacity"], &disk.path);
+        match mounter.expand_local("pv", &source).await {
+            Ok(()) => assert!(statvfs(&path).unwrap().f_blocks > blocks),
+            // The kernel asks for CAP_SYS_RESOURCE, which not every test machine has.
+            Err(error) => assert!(error.to_string().contains("Permission denied to resize"), "{error}"),
+        }
+    });
+}
+
+#[test]
 fn a_device_that_holds_something_else_is_left_as_it_is() {
     in_mount_namespace(async |node| {
         let disk = Disk::new(node);
