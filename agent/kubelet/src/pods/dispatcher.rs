@@ -18,7 +18,7 @@ use crate::admission::{self, Candidate, Rejection, limits, resize};
 use crate::context::Context;
 use crate::job::blocking;
 use crate::names::is_uid;
-use crate::state::{Kill, KillCause, PodHandle, is_static, mirror, owns_condition};
+use crate::state::{Kill, KillCause, PodHandle, ResizePending, is_static, mirror, owns_condition};
 use crate::worker;
 
 /// Static pods wait this long for the API server, which knows whether they were ready before a restart.
@@ -37,6 +37,8 @@ struct Dispatcher<'a> {
     burstable_shares: Option<u64>,
     /// By UID: the pods whose admission or update has panicked. They are skipped until they change.
     panicked: HashMap<String, Arc<Pod>>,
+    /// By UID: what this round has decided on the resizes that are asked for.
+    resizes: HashMap<String, Result<(), ResizePending>>,
 }
 
 pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
@@ -54,6 +56,7 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
         workers: JoinSet::new(),
         burstable_shares: None,
         panicked: HashMap::new(),
+        resizes: HashMap::new(),
     };
     // Those that the files no longer have end as their own spec says, and before their successors start.
     for pod in static_pods::remembered(&context.config.root_dir).await {
@@ -103,6 +106,8 @@ impl Dispatcher<'_> {
         desired
             .sort_by_key(|pod| (!was_admitted(pod.status.as_ref()), pod.metadata.creation_timestamp.clone()));
         self.panicked.retain(|uid, _| uids.contains(uid));
+        let resizes = isolation::catch(async { self.allocate_resizes(&desired) }).await;
+        self.resizes = resizes.unwrap_or_default();
         for pod in desired {
             if self.panicked.get(pod.uid()).is_some_and(|known| Arc::ptr_eq(known, &pod)) {
                 continue;
@@ -120,6 +125,30 @@ impl Dispatcher<'_> {
         }
         isolation::catch(self.update_qos_cgroups()).await;
         uids
+    }
+
+    /// Pods that ran before the kubelet started count too, although they have no worker yet.
+    fn allocate_resizes(&self, desired: &[Arc<Pod>]) -> HashMap<String, Result<(), ResizePending>> {
+        let holders = desired.iter().filter_map(|pod| {
+            let allocated = match self.context.pods.get(pod.uid()) {
+                Some(handle) => {
+                    let is_active = handle.state().is_active();
+                    is_active.then(|| handle.pod())?
+                }
+                None if was_admitted(pod.status.as_ref()) && !is_terminal(pod) => {
+                    let before = limits::check(pod).ok().and_then(|()| resize::allocated_before(pod));
+                    before.map_or_else(|| pod.clone(), Arc::new)
+                }
+                None => return None,
+            };
+            Some(resize::Holder { allocated, desired: pod.clone() })
+        });
+        resize::allocate(holders.collect(), |pod, others| self.admit_resize(pod, others))
+    }
+
+    fn admit_resize(&self, pod: &Pod, others: &[Arc<Pod>]) -> Result<(), ResizePending> {
+        let node = self.context.node.borrow().clone();
+        resize::admit(&Candidate::new(self.context, pod, node.as_deref(), others))
     }
 
     async fn add(&mut self, pod: Arc<Pod>) {
@@ -186,8 +215,8 @@ impl Dispatcher<'_> {
         }
         let mut pending = None;
         if resize::is_requested(&before.pod, &source) {
-            let (node, others) = (self.context.node.borrow().clone(), self.others(&handle.uid));
-            pending = resize::admit(&Candidate::new(self.context, &source, node.as_deref(), &others)).err();
+            let decided = self.resizes.get(&handle.uid).cloned();
+            pending = decided.unwrap_or_else(|| self.admit_resize(&source, &self.others(&handle.uid))).err();
             if let Some(pending) = pending.as_ref().filter(|_| pending != before.resize_pending) {
                 self.context.recorder.warning(
                     &source.reference(),
