@@ -51,15 +51,29 @@ fn hugepages(list: Option<&ResourceList>) -> BTreeMap<u64, i64> {
     sized.collect()
 }
 
-/// The limits of a pod's cgroup. It has one only where the pod sets one, or all its containers do.
+/// Whether a pod as a whole is limited in a resource: it sets a limit, or all its containers do.
+fn is_limited(pod: &Pod, name: &str) -> bool {
+    let is_set = |resources: &Option<ResourceRequirements>| limit(resources.as_ref(), name).is_some();
+    is_set(&spec(pod).resources) || containers(pod).all(|container| is_set(&container.resources))
+}
+
+/// A pod's `status.resources` once it has them: its own, or else the sum of its containers'.
+pub(crate) fn of_pod(pod: &Pod) -> ResourceRequirements {
+    spec(pod).resources.clone().unwrap_or_else(|| {
+        let [requests, limits] = [requests(pod), limits(pod)].map(|mut list| {
+            list.retain(|name, _| name == "cpu" || name == "memory");
+            list
+        });
+        let limits: ResourceList = limits.into_iter().filter(|(name, _)| is_limited(pod, name)).collect();
+        let [requests, limits] = [requests, limits].map(|list| (!list.is_empty()).then_some(list));
+        ResourceRequirements { requests, limits, ..Default::default() }
+    })
+}
+
+/// The limits of a pod's cgroup.
 pub(crate) fn pod_limits(config: &Config, pod: &Pod) -> Limits {
     let (requests, limits) = (requests(pod), limits(pod));
-    let limit_of = |name| {
-        let is_set = |resources: &Option<ResourceRequirements>| limit(resources.as_ref(), name).is_some();
-        let declared =
-            is_set(&spec(pod).resources) || containers(pod).all(|container| is_set(&container.resources));
-        amount(Some(&limits), name).filter(|_| declared)
-    };
+    let limit_of = |name| amount(Some(&limits), name).filter(|_| is_limited(pod, name));
     Limits {
         cpu_shares: Some(shares(amount(Some(&requests), "cpu").unwrap_or(0))),
         cpu_quota: limit_of("cpu").filter(|_| config.cpu_cfs_quota).map(quota),
@@ -108,10 +122,15 @@ pub(super) fn of_sandbox(config: &Config, pod: &Pod) -> [pb::LinuxContainerResou
 
 /// The limits on CPU and memory that a container has from its pod, for want of its own.
 pub(crate) fn inherited_limits(pod: &Pod, member: &PodContainer<'_>) -> [Option<i64>; 2] {
-    ["cpu", "memory"].map(|name| {
-        limit(spec(pod).resources.as_ref(), name)
-            .filter(|_| limit(member.spec.resources.as_ref(), name).is_none())
-    })
+    inherited(spec(pod).resources.as_ref(), member.spec.resources.as_ref())
+}
+
+/// The same, by the resources of both.
+pub(crate) fn inherited(
+    pod_level: Option<&ResourceRequirements>,
+    own: Option<&ResourceRequirements>,
+) -> [Option<i64>; 2] {
+    ["cpu", "memory"].map(|name| limit(pod_level, name).filter(|_| limit(own, name).is_none()))
 }
 
 /// The settings of a container.
@@ -122,9 +141,13 @@ pub(crate) fn of_container(
 ) -> pb::LinuxContainerResources {
     let own = member.spec.resources.as_ref();
     let limit_of = |name| limit(own, name).or_else(|| limit(spec(pod).resources.as_ref(), name));
-    let mut linux = linux(&context.config, request(own, "cpu"), limit_of("cpu"), limit_of("memory"));
+    // As the API server does with a container's own limit, that of the pod stands for a missing request.
+    let requests_cpu = own.and_then(|own| own.requests.as_ref()).is_some_and(|list| list.contains_key("cpu"));
+    let cpu_request = if requests_cpu { request(own, "cpu") } else { limit_of("cpu") };
+    let mut linux = linux(&context.config, cpu_request, limit_of("cpu"), limit_of("memory"));
     linux.oom_score_adj = oom_score(pod, member, context.machine.memory_bytes);
-    let asked = hugepages(own.and_then(|resources| resources.limits.as_ref()));
+    let mut asked = hugepages(spec(pod).resources.as_ref().and_then(|resources| resources.limits.as_ref()));
+    asked.extend(hugepages(own.and_then(|resources| resources.limits.as_ref())));
     let offered = context.machine.hugepages.iter().filter(|(_, bytes)| **bytes > 0);
     let limits = offered.map(|(size, _)| pb::HugepageLimit {
         page_size: format!("{}B", quantity::from_bytes(size.cast_signed()).0.trim_end_matches('i')),
@@ -159,6 +182,16 @@ fn swap_share(pod: &Pod, member: &PodContainer<'_>, machine: &Machine) -> i64 {
     }
 }
 
+/// Each container's part of the memory that the pod requests beyond what its containers do.
+fn spare_memory(pod: &Pod) -> i64 {
+    let Some(total) = request(spec(pod).resources.as_ref(), "memory") else { return 0 };
+    let mut bare = Pod { spec: pod.spec.clone(), ..Pod::default() };
+    let without = bare.spec.get_or_insert_default();
+    (without.resources, without.overhead) = (None, None);
+    let spare = total.saturating_sub(amount(Some(&requests(&bare)), "memory").unwrap_or(0));
+    spare / containers(pod).count().max(1) as i64
+}
+
 /// The less of the node's memory a container requests, the sooner the OOM killer takes it.
 fn oom_score(pod: &Pod, member: &PodContainer<'_>, capacity: i64) -> i64 {
     let node_critical =
@@ -172,7 +205,7 @@ fn oom_score(pod: &Pod, member: &PodContainer<'_>, capacity: i64) -> i64 {
             // A sidecar outlasts the containers that it serves.
             let served =
                 spec(pod).containers.iter().map(memory).min().filter(|_| member.role == Role::Sidecar);
-            let requested = memory(&member.spec).max(served.unwrap_or(0));
+            let requested = memory(&member.spec).max(served.unwrap_or(0)).saturating_add(spare_memory(pod));
             (1000 - requested.saturating_mul(1000) / capacity.max(1))
                 .clamp(1000 + GUARANTEED_OOM_SCORE, BEST_EFFORT_OOM_SCORE - 1)
         }
@@ -203,6 +236,27 @@ mod tests {
         assert_eq!(limits(json!([both, both])), (Some(512), Some(100_000), Some(128 << 20)));
         assert_eq!(limits(json!([both, memory_alone])), (Some(512), None, Some(96 << 20)));
         assert_eq!(limits(json!([{"name": "c"}])), (Some(2), None, None));
+    }
+
+    #[test]
+    fn a_pod_without_resources_of_its_own_reports_those_of_its_containers() {
+        let both = container(json!({"cpu": "250m"}), json!({"cpu": "500m", "memory": "64Mi"}));
+        let cpu_alone = container(json!({"cpu": "100m"}), json!({"cpu": "200m"}));
+        let reported = |spec: Value| json!(of_pod(&pod(spec)));
+        assert_eq!(
+            reported(json!({"containers": [both, cpu_alone]})),
+            json!({"requests": {"cpu": "350m"}, "limits": {"cpu": "700m"}})
+        );
+        let own = json!({"requests": {"cpu": "2"}});
+        assert_eq!(reported(json!({"containers": [both], "resources": own})), own);
+    }
+
+    #[test]
+    fn containers_share_what_only_their_pod_requests_in_their_oom_scores() {
+        let containers = json!([container(json!({"memory": "100"}), json!({})), {"name": "d"}]);
+        let pod = pod(json!({"containers": containers, "resources": {"requests": {"memory": "500"}}}));
+        let scores: Vec<_> = members(&pod).iter().map(|member| oom_score(&pod, member, 1000)).collect();
+        assert_eq!(scores, [700, 800]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use skiff_kube::Object;
 use skiff_kube::core::{Pod, ResourceRequirements};
 
 use super::Worker;
-use super::view::Stop;
+use super::view::{ContainerRecord, Stop};
 use crate::job::blocking;
 use crate::spec::resources::{class, inherited_limits, limit, of_container, pod_limits, request};
 use crate::state::{PodContainer, Role};
@@ -38,14 +38,47 @@ enum ResizeError {
     Cgroup(#[from] skiff_cgroups::Error),
 }
 
-fn differs_in(actuated: &ResourceRequirements, member: &PodContainer<'_>, resource: &str) -> bool {
-    let amounts = |resources| (request(resources, resource), limit(resources, resource));
-    amounts(Some(actuated)) != amounts(member.spec.resources.as_ref())
+/// A container's request and limit of one resource. The limit may be its pod's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Amounts {
+    request: Option<i64>,
+    limit: Option<i64>,
 }
 
-/// Whether a container is to have other resources than it runs with.
-pub(super) fn differ(actuated: &ResourceRequirements, member: &PodContainer<'_>) -> bool {
-    differs_in(actuated, member, "cpu") || differs_in(actuated, member, "memory")
+/// Of CPU and of memory.
+fn amounts(own: Option<&ResourceRequirements>, [cpu, memory]: [Option<i64>; 2]) -> [Amounts; 2] {
+    [("cpu", cpu), ("memory", memory)].map(|(name, inherited)| Amounts {
+        request: request(own, name),
+        limit: limit(own, name).or(inherited),
+    })
+}
+
+/// What a container runs with and what it is to have, in CPU and in memory.
+pub(super) struct Change {
+    actuated: [Amounts; 2],
+    allocated: [Amounts; 2],
+}
+
+impl Change {
+    /// `None` if they are the same, or if it is not known what the run had.
+    pub(super) fn of(run: &ContainerRecord, pod: &Pod, member: &PodContainer<'_>) -> Option<Change> {
+        let inherited = inherited_limits(pod, member);
+        let actuated = amounts(Some(run.resources.as_ref()?), run.inherited.unwrap_or(inherited));
+        let allocated = amounts(member.spec.resources.as_ref(), inherited);
+        (actuated != allocated).then_some(Change { actuated, allocated })
+    }
+
+    fn needs_restart(&self, member: &PodContainer<'_>) -> bool {
+        member.spec.resize_policy.iter().flatten().any(|policy| {
+            let index = usize::from(policy.resource_name == "memory");
+            policy.restart_policy == "RestartContainer" && self.actuated[index] != self.allocated[index]
+        })
+    }
+
+    /// The new memory limit, if it is a lower one.
+    fn lowered_memory(&self) -> Option<i64> {
+        is_lower(self.allocated[1].limit, self.actuated[1].limit)
+    }
 }
 
 /// Limits under which both hold; `None` is unlimited.
@@ -59,18 +92,15 @@ fn is_lower(new: Option<i64>, old: Option<i64>) -> Option<i64> {
 }
 
 impl Worker {
-    /// The running containers whose resources are not the allocated ones, with their ids and those resources.
+    /// The running containers whose resources are not the allocated ones, with their ids.
     fn outdated<'a, 'p>(
         &self,
         pod: &Pod,
         members: &'a [PodContainer<'p>],
-    ) -> Vec<(&'a PodContainer<'p>, String, ResourceRequirements)> {
+    ) -> Vec<(&'a PodContainer<'p>, String, Change)> {
         let outdated = members.iter().filter(|member| member.role != Role::Ephemeral).filter_map(|member| {
             let run = self.view.latest(member.name()).filter(|run| run.is_running())?;
-            let pod_resized = run.inherited.is_some_and(|limits| limits != inherited_limits(pod, member));
-            let actuated =
-                run.resources.as_ref().filter(|actuated| pod_resized || differ(actuated, member))?;
-            Some((member, run.id().to_owned(), actuated.clone()))
+            Change::of(run, pod, member).map(|change| (member, run.id().to_owned(), change))
         });
         outdated.collect()
     }
@@ -125,21 +155,15 @@ impl Worker {
     /// Says whether it has changed a container.
     pub(super) async fn resize_containers(&mut self, pod: &Pod, members: &[PodContainer<'_>]) -> bool {
         let mut changed = false;
-        for (member, id, actuated) in self.outdated(pod, members) {
-            let mut policies = member
-                .spec
-                .resize_policy
-                .iter()
-                .flatten()
-                .filter(|policy| policy.restart_policy == "RestartContainer");
-            if policies.any(|policy| differs_in(&actuated, member, &policy.resource_name)) {
+        for (member, id, change) in self.outdated(pod, members) {
+            if change.needs_restart(member) {
                 let message = format!("Container {} resize requires restart", member.name());
                 if let Some(run) = self.view.by_id(&id).filter(|run| run.stop.is_none()) {
                     (run.stop, changed) = (Some(Stop { message, grace: None, restart: true }), true);
                 }
                 continue;
             }
-            match self.update_container(pod, member, &id, &actuated).await {
+            match self.update_container(pod, member, &id, &change).await {
                 Ok(()) => {
                     let allocated = member.spec.resources.clone().unwrap_or_default();
                     if let Some(run) = self.view.by_id(&id) {
@@ -158,11 +182,9 @@ impl Worker {
         pod: &Pod,
         member: &PodContainer<'_>,
         id: &str,
-        actuated: &ResourceRequirements,
+        change: &Change,
     ) -> Result<(), ResizeError> {
-        if let Some(lower) =
-            is_lower(limit(member.spec.resources.as_ref(), "memory"), limit(Some(actuated), "memory"))
-        {
+        if let Some(lower) = change.lowered_memory() {
             let all = self.context.cri.container_stats().await?;
             let own = all
                 .into_iter()
@@ -198,4 +220,36 @@ impl Worker {
 /// A limit below what is used would have the OOM killer end the container.
 fn check_usage(what: String, limit: i64, used: u64) -> Result<(), ResizeError> {
     if used >= limit.unsigned_abs() { Err(ResizeError::Usage(what, limit, used)) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::super::view::RuntimePodStatus;
+    use super::*;
+    use crate::state::members;
+    use crate::testing::{object, pod};
+
+    #[test]
+    fn a_limit_that_a_container_has_from_its_pod_is_resized_as_its_own() {
+        let limits = |cpu: &str, memory: &str| json!({"limits": {"cpu": cpu, "memory": memory}});
+        // Whether it restarts, and the memory limit that its usage is compared with.
+        let verdict = |own: Value, pod_level: Value| {
+            let running = json!({"name": "c", "resources": own, "state": {"running": {}}});
+            let status = json!({"resources": limits("1", "100"), "containerStatuses": [running]});
+            let before: Pod = object(json!({"status": status}));
+            let view = RuntimePodStatus::remembering(&before.status.unwrap());
+            let policy = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
+            let container = json!({"name": "c", "resources": own, "resizePolicy": policy});
+            let pod = pod(json!({"resources": pod_level, "containers": [container]}));
+            let members = members(&pod);
+            let change = Change::of(view.latest("c").unwrap(), &pod, &members[0]);
+            change.map(|change| (change.needs_restart(&members[0]), change.lowered_memory()))
+        };
+        assert_eq!(verdict(json!({}), limits("1", "100")), None);
+        assert_eq!(verdict(json!({}), limits("2", "100")), Some((true, None)));
+        assert_eq!(verdict(json!({}), limits("1", "50")), Some((false, Some(50))));
+        assert_eq!(verdict(limits("1", "10"), limits("2", "50")), None);
+    }
 }

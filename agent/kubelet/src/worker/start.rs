@@ -20,6 +20,7 @@ use crate::logs;
 use crate::prober::action::{self, HookError};
 use crate::spec::container::{self, HASH, Setting, hash};
 use crate::spec::large_environment::{self, Permit};
+use crate::spec::resources::inherited_limits;
 use crate::spec::{SpecError, describe};
 use crate::state::{PodContainer, Role};
 
@@ -107,7 +108,7 @@ impl Worker {
             return Err(Blocked::default().retry_in(left));
         }
         let Some(run) = self.view.latest(member.name()) else { return Ok(None) };
-        let resized = run.resources.as_ref().is_some_and(|ran_with| super::resize::differ(ran_with, member));
+        let resized = super::resize::Change::of(run, pod, member).is_some();
         if resized || run.status.annotations.get(HASH).is_some_and(|ran| *ran != hash(member)) {
             starts.backoff = Duration::ZERO;
             return Ok(None);
@@ -162,6 +163,7 @@ impl Worker {
         self.view.instances.push(ContainerRecord {
             status,
             resources,
+            inherited: Some(inherited_limits(pod, member)),
             starting: hook.is_some(),
             ..ContainerRecord::default()
         });

@@ -11,7 +11,7 @@ use super::conditions::{self, Facts};
 use super::view::{ContainerRecord, LOST, RuntimePodStatus, SUPERSEDED};
 use super::{Waiting, Worker, plan, restart_all};
 use crate::spec::container::status_of_mounts;
-use crate::spec::is_host_network;
+use crate::spec::{is_host_network, resources};
 use crate::state::{KillCause, PodContainer, PodState, Role, Stage};
 
 fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
@@ -85,9 +85,12 @@ impl Worker {
         (status.host_ip, status.host_ips, status.pod_ip, status.pod_ips) =
             (host_ip, host_ips, pod_ip, pod_ips);
 
-        if let Some(resources) = &spec(pod).resources {
-            (status.resources, status.allocated_resources) = (Some(resources.clone()), Some(requests(pod)));
-        }
+        let is_resizing = self.ending.is_none() && self.is_resizing(pod, members);
+        // Until a resize is done, the pod has what it had.
+        let before = state.status.as_ref().filter(|_| is_resizing).and_then(|old| old.resources.clone());
+        status.resources = Some(before.unwrap_or_else(|| resources::of_pod(pod)))
+            .filter(|resources| resources.requests.is_some() || resources.limits.is_some());
+        status.allocated_resources = Some(requests(pod)).filter(|list| !list.is_empty());
 
         let report = Report {
             pod,
@@ -116,8 +119,7 @@ impl Worker {
             initialized: report.initialized,
             restarting_all: restart_all::has_rule(members).then(|| self.view.is_restarting_all()),
             resize_pending: state.resize_pending.as_ref().filter(|_| !stopped),
-            resizing: (self.ending.is_none() && self.is_resizing(pod, members))
-                .then_some(self.resize.error.as_deref()),
+            resizing: is_resizing.then_some(self.resize.error.as_deref()),
             evicted: kill.filter(|kill| kill.cause.is_disruption()).map(|kill| kill.message.as_str()),
         };
         status.conditions = Some(conditions::of(pod, members, &status, &facts, state.status.as_deref()));

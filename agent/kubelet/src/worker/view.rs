@@ -11,7 +11,7 @@ use skiff_kube::meta::Time;
 
 use crate::prober::Health;
 use crate::spec::container::{HASH, hash};
-use crate::spec::is_host_network;
+use crate::spec::{is_host_network, resources};
 use crate::state::{ALL_RESTARTING, PodContainer, Role};
 
 /// The end of a container that the runtime has lost.
@@ -165,7 +165,7 @@ impl RuntimePodStatus {
             &status.container_statuses,
             &status.ephemeral_container_statuses,
         ];
-        let mut instances = Vec::new();
+        let mut instances: Vec<ContainerRecord> = Vec::new();
         for container in lists.into_iter().flatten().flatten() {
             let attempt = container.restart_count.max(0).unsigned_abs();
             let current = container
@@ -178,6 +178,12 @@ impl RuntimePodStatus {
                 .as_ref()
                 .and_then(|state| ContainerRecord::remembered(container, state, attempt));
             instances.extend(current.into_iter().chain(last));
+        }
+        if let Some(pod_level) = &status.resources {
+            for run in &mut instances {
+                run.inherited =
+                    run.resources.as_ref().map(|own| resources::inherited(Some(pod_level), Some(own)));
+            }
         }
         if skiff_kube::conditions::is_true(&status.conditions, ALL_RESTARTING) {
             instances.iter_mut().for_each(|run: &mut ContainerRecord| run.superseded = true);
