@@ -131,6 +131,8 @@ struct Status {
     nominated_node_name: Option<String>,
     resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
     start_time: Option<Time>,
+    allocated_resources: Option<ResourceList>,
+    resources: Option<ResourceRequirements>,
 }
 
 #[derive(Deserialize)]
@@ -152,7 +154,7 @@ fn requests_of(resources: Option<&ResourceRequirements>) -> Resources {
 }
 
 /// A pod's requests, and the same with defaults. Pod-level requests replace those of the containers. During a resize
-/// a container holds the higher of what it has and what it asks for, unless that is infeasible.
+/// either holds the higher of what it has and what it asks for, unless that is infeasible.
 /// Upstream: `PodRequests` in `k8s.io/component-helpers/resource`.
 fn pod_requests(spec: &Spec, status: &Status) -> [Resources; 2] {
     let is_infeasible = status.conditions.iter().flatten().any(|condition| {
@@ -180,9 +182,23 @@ fn pod_requests(spec: &Spec, status: &Status) -> [Resources; 2] {
         Resources::pod_requests(init_containers, containers, requests),
         Resources::pod_requests(init_containers, containers, |container| requests(container).non_zero()),
     ];
+    let wanted = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    // The status also has the sums of what only the containers request.
+    let held = |list: Option<&ResourceList>| {
+        let own = wanted.into_iter().flatten();
+        let own: ResourceList =
+            own.filter_map(|(name, _)| Some((name.clone(), list?.get(name)?.clone()))).collect();
+        Resources::new(Some(&own))
+    };
+    let mut pod_level = held(status.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+    if !is_infeasible || status.resources.is_none() {
+        pod_level.set_max(&Resources::new(wanted));
+    }
     totals.map(|mut total| {
-        total.replace(&requests_of(spec.resources.as_ref()));
+        total.replace(&pod_level);
         total.add(&Resources::new(spec.overhead.as_ref()));
+        // This includes the overhead.
+        total.set_max(&held(status.allocated_resources.as_ref()));
         total
     })
 }

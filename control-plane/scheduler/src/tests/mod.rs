@@ -352,6 +352,13 @@ fn pod_level_requests_and_a_pending_resize_count() {
         [requests("1", "Deferred"), requests("3", "Deferred"), requests("3", "Infeasible")],
         [2000, 3000, 2000]
     );
+    let pod_level = |wanted: &str, allocated: &str| {
+        let status = json!({ "resources": { "requests": { "cpu": "2" } }, "allocatedResources": { "cpu": allocated } });
+        let spec = json!({ "containers": [], "resources": { "requests": { "cpu": wanted } } });
+        let pod = json!({ "metadata": { "name": "p" }, "spec": spec, "status": status });
+        PodInfo::new(&cached(pod)).unwrap().requests.get("cpu")
+    };
+    assert_eq!([pod_level("1", "1"), pod_level("1", "3"), pod_level("4", "2")], [2000, 3000, 4000]);
 }
 
 #[test]
