@@ -34,6 +34,14 @@ pub enum Error {
         /// The name of the VolumeAttachment.
         attachment: String,
     },
+    /// The driver can attach no more volumes to the node.
+    #[error("Node has reached its volume attachment limit: CSI driver {driver}: {message}")]
+    AttachLimit {
+        /// The driver's name.
+        driver: String,
+        /// What its attacher reports.
+        message: String,
+    },
     /// The CSIDriver's `volumeLifecycleModes` lacks the volume's.
     #[error(
         "volume mode {mode:?} not supported by driver {driver}: no CSIDriver lists it in volumeLifecycleModes"

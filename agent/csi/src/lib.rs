@@ -5,6 +5,7 @@
 //!
 //! Upstream: `pkg/volume/csi` and `pkg/kubelet/pluginmanager`.
 
+mod attachment;
 mod client;
 mod error;
 mod events;
@@ -156,7 +157,8 @@ impl Csi {
         tokio::join!(Box::pin(plugin_manager::run(&self.0, handler)), Box::pin(node_info::run(&self.0)));
     }
 
-    /// Starts to set up the pod's volume `name`; `wake` is notified when [`Mount::published`] has changed.
+    /// Starts to set up the pod's volume `name`; `wake` is notified when [`Mount::published`] or
+    /// [`Mount::attach_limit_error`] has changed.
     ///
     /// It retries, republishes, expands and measures the volume, and records FailedMount and the other events.
     pub fn mount(&self, pod: &Pod, name: &str, source: Source, wake: Arc<Notify>) -> Mount {

@@ -1,15 +1,15 @@
 //! The task that keeps one volume of one pod published. Upstream: `pkg/kubelet/volumemanager/reconciler`.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use skiff_kube::api::storage::v1::{CSIDriver, CSIDriverSpec, VolumeAttachment};
-use skiff_kube::core::{Node, Pod};
+use skiff_kube::core::Pod;
 use skiff_kube::object_cache::Subscription;
 use skiff_kube::{Api, Backoff, Object, ObjectKey};
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::Instant;
 
 use crate::client::{Capabilities, Client};
 use crate::events::Events;
@@ -19,13 +19,11 @@ use crate::operations::{self, SetUp};
 use crate::pb::volume_usage::Unit;
 use crate::spec::{Map, Spec, secrets};
 use crate::tokens::{self, Tokens};
-use crate::{Context, Error, Published, Source, Usage, VolumeStats, pb, request};
+use crate::{Context, Error, Published, Source, Usage, VolumeStats, attachment, pb, request};
 
 /// How often a volume is republished, measured, and checked for expansion: upstream's `syncFrequency`.
 const RESYNC: Duration = Duration::from_secs(60);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), RESYNC);
-/// A volume that takes longer to be attached gets an event.
-const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One CSI volume of one pod. Dropping it stops the work on it, and unmounts nothing.
 pub struct Mount {
@@ -38,9 +36,10 @@ pub struct Mount {
 pub(crate) struct Shared {
     pub(crate) pod_uid: String,
     /// Its name in `status.volumesInUse`, if it is attachable.
-    pub(crate) in_use: OnceLock<String>,
+    pub(crate) in_use: Mutex<Option<String>>,
     pub(crate) stats: Mutex<Option<VolumeStats>>,
     published: Mutex<Option<Published>>,
+    attach_limit_error: Mutex<Option<String>>,
     changed: Arc<Notify>,
     stopped: watch::Sender<bool>,
 }
@@ -80,6 +79,7 @@ impl Mount {
             name: name.to_owned(),
             tokens: Tokens::default(),
             known_bytes: None,
+            started: Instant::now(),
             spec,
             wake,
         };
@@ -90,6 +90,11 @@ impl Mount {
     /// The volume, once containers can use it. It stays usable when a later call fails.
     pub fn published(&self) -> Option<Published> {
         self.shared.published.lock().clone()
+    }
+
+    /// Set once the driver has had no room for the volume on this node for so long that the pod should go elsewhere.
+    pub fn attach_limit_error(&self) -> Option<String> {
+        self.shared.attach_limit_error.lock().clone()
     }
 
     /// Call it at each sync of the pod. If the pod has changed, the volume is republished and expanded now where
@@ -116,6 +121,8 @@ pub(crate) struct Volume {
     pub(crate) record: Record,
     /// Empty where it is not staged.
     pub(crate) staging_path: String,
+    /// As the CSIDriver now has it.
+    needs_attach: bool,
     settings: CSIDriverSpec,
 }
 
@@ -130,6 +137,7 @@ struct Reconciler {
     csi_driver: Subscription<CSIDriver>,
     tokens: Tokens,
     known_bytes: Option<i64>,
+    started: Instant,
 }
 
 impl Drop for Reconciler {
@@ -199,13 +207,29 @@ impl Reconciler {
         let driver = self.context.driver(&spec.driver).await?;
         let object = request(format!("get CSIDriver {}", spec.driver), self.csi_driver.get()).await?;
         let settings = spec.settings(object.as_deref())?;
-        let record = spec.record(&config.root_dir, &config.node_name, &settings)?;
+        let mut record = spec.record(&config.root_dir, &config.node_name, &settings)?;
+        let needs_attach = record.is_attachable();
+        if !needs_attach {
+            // The CSIDriver may have been replaced. The attachment then goes, but not from under a mount.
+            if self.context.state.borrow().was_attached(&record) {
+                "true".clone_into(&mut record.data.attachable);
+            }
+            self.set_in_use(None);
+        }
         let capabilities = match is_published {
             true => driver.capabilities().await?,
             false => self.events.call("NodeGetCapabilities", driver.capabilities()).await?,
         };
         let staging_path = spec.is_staged(&capabilities).then(|| record.staging().display().to_string());
-        Ok(Volume { driver, capabilities, record, staging_path: staging_path.unwrap_or_default(), settings })
+        let staging_path = staging_path.unwrap_or_default();
+        Ok(Volume { driver, capabilities, record, staging_path, needs_attach, settings })
+    }
+
+    fn set_in_use(&self, name: Option<String>) {
+        let is_changed = *self.shared.in_use.lock() != name;
+        if is_changed {
+            self.context.update(|_| *self.shared.in_use.lock() = name);
+        }
     }
 
     async fn publish(&mut self, volume: &Volume) -> Option<Result<(), Error>> {
@@ -224,7 +248,7 @@ impl Reconciler {
         let Volume { capabilities, record, staging_path, settings, .. } = volume;
         let (context, spec) = (&*self.context, &self.spec);
         let publish_context =
-            if record.is_attachable() { self.wait_for_attach(record).await? } else { Map::new() };
+            if volume.needs_attach { self.wait_for_attach(volume).await? } else { Map::new() };
         let stage = match spec.is_staged(capabilities) {
             false => None,
             true => Some(pb::NodeStageVolumeRequest {
@@ -255,28 +279,37 @@ impl Reconciler {
         Ok(SetUp { record: record.clone(), stage, publish, tokens: self.tokens.values() })
     }
 
-    /// Gives the `publish_context`. The attach/detach controller detaches no volume that the Node has in use.
-    async fn wait_for_attach(&self, record: &Record) -> Result<Map, Error> {
-        let (name, attachment) = (record.unique_name(), &record.data.attachment_id);
-        self.context.update(|_| drop(self.shared.in_use.set(name.clone())));
-        let not_attached =
-            || Error::NotAttached { driver: self.spec.driver.clone(), attachment: attachment.clone() };
-        let lists_it = |node: &Option<Arc<Node>>| {
-            node.as_ref().and_then(|node| node.status.as_ref()).is_some_and(|status| {
-                status.volumes_in_use.iter().flatten().any(|used| *used == name)
-                    && status.volumes_attached.iter().flatten().any(|attached| attached.name == name)
-            })
+    /// Gives the `publish_context`.
+    async fn wait_for_attach(&self, volume: &Volume) -> Result<Map, Error> {
+        let (config, record) = (&self.context.config, &volume.record);
+        self.set_in_use(Some(record.unique_name()));
+        let (api, name) = (Api::<VolumeAttachment>::all(&config.client), &record.data.attachment_id);
+        let get = request(format!("get VolumeAttachment {name}"), api.get(name));
+        // Only a limit that can be corrected keeps the pod's successor from coming to this node as well.
+        let period = volume.settings.node_allocatable_update_period_seconds;
+        let limit_is_final_at = period.map(|_| self.started + attachment::LIMIT_PATIENCE);
+        let attached = tokio::select! {
+            biased;
+            () = self.attaching_is_turned_off() => Err(attachment::missing(record)),
+            attached = attachment::wait(record, config.node.clone(), limit_is_final_at, get) => attached,
         };
-        let mut node = self.context.config.node.clone();
-        if !timeout(ATTACH_TIMEOUT, node.wait_for(lists_it)).await.is_ok_and(|node| node.is_ok()) {
-            return Err(not_attached());
+        if let Err(error @ Error::AttachLimit { .. }) = &attached {
+            self.context.update_limit(&volume.driver).await;
+            *self.shared.attach_limit_error.lock() = Some(error.to_string());
+            self.wake.notify_one();
         }
-        let api = Api::<VolumeAttachment>::all(&self.context.config.client);
-        let found = request(format!("get VolumeAttachment {attachment}"), api.get(attachment)).await?;
-        let is_deleting = found.is_deleting();
-        let status =
-            found.status.filter(|status| status.attached && !is_deleting).ok_or_else(not_attached)?;
-        Ok(status.attachment_metadata.unwrap_or_default())
+        attached
+    }
+
+    /// Returns when the CSIDriver gets `attachRequired: false`, and has the next pass follow at once.
+    async fn attaching_is_turned_off(&self) {
+        loop {
+            self.shared.changed.notified().await;
+            let object = self.csi_driver.get().await.ok().flatten();
+            if object.is_some_and(|object| object.spec.attach_required == Some(false)) {
+                return self.shared.changed.notify_one();
+            }
+        }
     }
 
     async fn measure(&self, volume: &Volume) {

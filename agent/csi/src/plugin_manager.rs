@@ -90,6 +90,19 @@ impl Context {
         let _ = timeout(DRIVER_TIMEOUT, drivers.wait_for(|drivers| find(drivers).is_some())).await;
         find(&drivers.borrow()).ok_or_else(|| Error::NotRegistered(name.to_owned()))
     }
+
+    /// Asks a driver for its volume limit again; the CSINode follows. Without an answer the old one stays.
+    pub(crate) async fn update_limit(&self, client: &Client) {
+        let Ok(info) = client.node_info().await else { return };
+        let limit = info.max_volumes_per_node;
+        self.drivers.send_if_modified(|drivers| {
+            let mut registered = drivers.registered.values_mut();
+            let driver = registered.rfind(|driver| driver.client.socket == client.socket);
+            driver.is_some_and(|driver| {
+                std::mem::replace(&mut driver.info.max_volumes_per_node, limit) != limit
+            })
+        });
+    }
 }
 
 pub(crate) async fn run(context: &Arc<Context>, handler: Option<Arc<dyn PluginHandler>>) {
@@ -258,7 +271,7 @@ impl Plugin {
     }
 
     /// Asks for the volume limit again, as often as `nodeAllocatableUpdatePeriodSeconds` says. Never returns.
-    async fn update_allocatable(&self, mut driver: Driver) {
+    async fn update_allocatable(&self, driver: Driver) {
         let changed = Arc::default();
         let object = self.context.csi_drivers.subscribe(ObjectKey::new("", &driver.client.name), &changed);
         loop {
@@ -269,12 +282,8 @@ impl Plugin {
                 continue;
             };
             let period = Duration::from_secs(period.max(MIN_UPDATE_PERIOD).unsigned_abs());
-            if timeout(period, changed.notified()).await.is_err()
-                && let Ok(info) = driver.client.node_info().await
-                && info.max_volumes_per_node != driver.info.max_volumes_per_node
-            {
-                driver.info.max_volumes_per_node = info.max_volumes_per_node;
-                self.set(&driver);
+            if timeout(period, changed.notified()).await.is_err() {
+                self.context.update_limit(&driver.client).await;
             }
         }
     }

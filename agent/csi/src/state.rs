@@ -45,8 +45,17 @@ impl State {
 
     pub(crate) fn volumes_in_use(&self) -> Vec<String> {
         let actual = self.records.values().filter(|record| record.is_attachable()).map(Record::unique_name);
-        let desired = self.mounts.iter().filter_map(|mount| mount.in_use.get().cloned());
+        let desired = self.mounts.iter().filter_map(|mount| mount.in_use.lock().clone());
         actual.chain(desired).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Whether some pod has set up this volume as an attached one. A record of upstream's does not say.
+    pub(crate) fn was_attached(&self, record: &Record) -> bool {
+        self.records.values().any(|other| {
+            other.data.attachable == "true"
+                && other.data.volume_handle == record.data.volume_handle
+                && other.data.driver_name == record.data.driver_name
+        })
     }
 
     /// Whether no other target is published from the same staging path.

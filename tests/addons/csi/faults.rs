@@ -2,9 +2,9 @@
 
 use skiff_testbed::csi::Method::{Publish, Stage, Unpublish, Unstage};
 use skiff_testbed::csi::{Code, Fault, Identity};
-use skiff_testbed::{text, yaml};
+use skiff_testbed::{eventually, expect_eq, text, yaml};
 
-use super::sidecars::{ALL, Storage, pod};
+use super::sidecars::{ALL, STORAGE, Storage, pod};
 use crate::shared::cluster;
 
 #[test]
@@ -72,6 +72,34 @@ fn only_a_call_that_may_have_taken_effect_is_undone() {
     assert_eq!(storage.driver.calls_of(Unstage, "uncertain").len(), 1);
     cases.iter().for_each(|(name, _)| storage.assert_released(name));
     assert!(!ns.node.log().contains("correct-horse"));
+}
+
+#[test]
+fn when_a_driver_stops_attaching_only_mounted_volumes_keep_their_attachments() {
+    let ns = cluster().namespace("csi-unattach");
+    let storage = Storage::install(&ns, "attachRequired: true", ALL);
+    for name in ["mounted", "waiting"] {
+        storage.provision(name, "Filesystem", "");
+        ns.create_pod(name, &pod(name, ""));
+    }
+    storage.attach("mounted");
+    ns.wait_ready("mounted");
+    let unanswered = storage.attachment("waiting");
+    eventually("both are in use", || expect_eq(storage.in_use()?, ["mounted", "waiting"]));
+
+    ns.api.delete(&format!("{STORAGE}/csidrivers/{}", ns.name));
+    let spec = "{attachRequired: false, requiresRepublish: true}";
+    let replacement = yaml(&format!("{{metadata: {{name: {}}}, spec: {spec}}}", ns.name));
+    ns.api.create(&format!("{STORAGE}/csidrivers"), &replacement);
+    ns.wait_ready("waiting");
+    eventually("its attachment is gone", || ns.api.absent(&unanswered));
+    eventually("the other is republished", || {
+        expect_eq(storage.driver.calls_of(Publish, "mounted").len() > 1, true)
+    });
+    ns.delete_pod("waiting");
+    assert_eq!(storage.in_use().unwrap(), ["mounted"]);
+    ns.delete_pod("mounted");
+    storage.assert_released("mounted");
 }
 
 #[test]

@@ -14,9 +14,11 @@ use super::claim::{self, Claim, ClaimError};
 use super::{History, Ready, Source, exclusive, expand, stats};
 use crate::context::Context;
 use crate::job::blocking;
+use crate::state::{Kill, KillCause};
 
 /// On a PersistentVolume: a group that its pods get.
 const GID_ANNOTATION: &str = "pv.beta.kubernetes.io/gid";
+const ATTACH_LIMIT_REASON: &str = "VolumeAttachmentLimitExceeded";
 /// The pause before a retry is this share of the time that the volume has failed for, within the two bounds. So a
 /// claim that is bound a moment late delays its pod by a fraction of that moment.
 const PAUSE_DIVISOR: u32 = 4;
@@ -170,10 +172,13 @@ impl Operation {
         let changed = Arc::new(Notify::new());
         let mount = self.context.csi.mount(&self.pod, &self.name, source, changed.clone());
         let published = loop {
-            match mount.published() {
-                Some(published) => break published,
-                None => changed.notified().await,
+            if let Some(published) = mount.published() {
+                break published;
             }
+            if let Some(cause) = mount.attach_limit_error().filter(|_| self.history != History::Running) {
+                self.reject(&cause);
+            }
+            changed.notified().await;
         };
         if let Some(mut group) = FsGroup::of(&self.pod)?.filter(|_| published.apply_fs_group) {
             group.on_root_mismatch |= self.history == History::Running;
@@ -192,6 +197,18 @@ impl Operation {
             _tracked: Some(stats::track_csi(self)),
             ..Ready::default()
         })
+    }
+
+    /// Fails a pod whose volume the node has no room for, so that its controller replaces it.
+    fn reject(&self, cause: &str) {
+        let Some(handle) = self.context.pods.get(self.pod.uid()) else { return };
+        self.warn(ATTACH_LIMIT_REASON, cause.to_owned());
+        handle.kill(Kill {
+            cause: KillCause::Rejected,
+            reason: ATTACH_LIMIT_REASON.to_owned(),
+            message: format!("Pod was rejected: {cause}"),
+            grace: None,
+        });
     }
 
     /// Records events while a step takes long. It is not given up: another attempt would hang beside it.
