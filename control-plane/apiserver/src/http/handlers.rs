@@ -132,8 +132,13 @@ impl ApiServer {
             let answer = self.create_non_persisted(target, ctx, object).await?;
             return Ok(respond(201, encoder.answer, encoder.object(&answer)?));
         }
-        if !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
-            return Err(Error::new(500, "", "resourceVersion should not be set on objects to be created"));
+        if !ctx.dry_run && !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
+            // Upstream's storage refuses it, so validation and admission answer first.
+            let dry = ctx.dry();
+            let tried = Box::pin(self.engine.create(&dry, &target.resource, &target.namespace, object)).await;
+            return Err(tried.err().filter(|error| !error.is_already_exists()).unwrap_or_else(|| {
+                Error::new(500, "", "resourceVersion should not be set on objects to be created")
+            }));
         }
         let form = encoder.response_form();
         let created =

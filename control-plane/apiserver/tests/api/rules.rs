@@ -42,7 +42,12 @@ async fn what_a_map_holds_has_names_and_may_stay() {
         server.patch(&path, MERGE, r#"{"metadata":{"labels":{"a":"b"}}}"#).await.good();
     }
     let old = json!({ "metadata": { "name": "b", "resourceVersion": "5" } });
-    let again = server.post(&format!("{DEFAULT}/configmaps"), old).await;
+    let maps = format!("{DEFAULT}/configmaps");
+    assert_eq!(server.post(&format!("{maps}?dryRun=All"), old.clone()).await.code, 201);
+    let invalid = json!({ "metadata": { "name": "B_", "resourceVersion": "5" } });
+    assert_eq!(server.post(&maps, invalid).await.code, 422);
+    let again = server.post(&maps, old).await;
+    assert_eq!(server.get(&format!("{maps}/b")).await.code, 404);
     assert_eq!(
         (again.code, text(&again.body, "/message")),
         (500, "resourceVersion should not be set on objects to be created")
