@@ -136,6 +136,13 @@ impl Error {
         Error::new(409, "AlreadyExists", message).about(resource.group, resource.resource, name)
     }
 
+    /// 409: the name is taken by an object that is being deleted.
+    pub fn being_deleted(resource: &impl AsGroupResource, name: &str) -> Error {
+        let mut error = Error::already_exists(resource, name);
+        error.0.message.insert_str(0, "object is being deleted: ");
+        error
+    }
+
     /// 409: a precondition does not hold.
     pub fn conflict(resource: &impl AsGroupResource, name: &str, why: impl std::fmt::Display) -> Error {
         let resource = resource.group_resource();

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_strategy::Decoded;
 
 use super::listers::RequestListers;
@@ -18,9 +19,19 @@ use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
 use crate::scheme::normalize;
+use crate::storage::Stored;
 
 /// Names tried for `generateName` before AlreadyExists is returned.
 const MAX_GENERATE_NAME_ATTEMPTS: usize = 8;
+
+/// AlreadyExists. Clients look in its message for whether the name will soon be free.
+fn name_taken(target: &Target, existing: Option<&KeyValue>) -> Error {
+    let resource = &target.resource;
+    match existing.is_some_and(|kv| Stored::read(resource, kv).is_ok_and(|stored| stored.is_deleting())) {
+        true => Error::being_deleted(resource, &target.name),
+        false => Error::already_exists(resource, &target.name),
+    }
+}
 
 impl Engine {
     /// Creates an object and returns it as stored.
@@ -145,13 +156,13 @@ impl Engine {
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
             return match self.storage.get(storage_prefix(resource)?, &target.key(), false).await? {
-                Some(_) => Err(Error::already_exists(resource, &target.name)),
+                Some(kv) => Err(name_taken(target, Some(&kv))),
                 None => Persisted::new(target, stored, None),
             };
         }
         match self.persist(target, stored, None, is_canonical, form).await? {
             Attempt::Done(created) => Ok(created),
-            Attempt::Conflict(_) => Err(Error::already_exists(resource, &target.name)),
+            Attempt::Conflict(kv) => Err(name_taken(target, kv.as_ref())),
         }
     }
 

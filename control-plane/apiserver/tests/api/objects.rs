@@ -47,6 +47,14 @@ async fn refusals_say_what_clients_look_for() {
     assert_eq!(missing.body["details"], json!({"name": "b", "kind": "configmaps"}));
     let twice = server.post(MAPS, json!({"metadata": {"name": "a"}})).await;
     assert_eq!(twice.bad(), (409, "AlreadyExists", "configmaps \"a\" already exists"));
+    let held = json!({"metadata": {"name": "held", "finalizers": ["example.com/hold"]}});
+    server.post(MAPS, held.clone()).await.good();
+    server.delete(&format!("{MAPS}/held"), json!({})).await.good();
+    let early = server.post(MAPS, held).await;
+    assert_eq!(
+        early.bad(),
+        (409, "AlreadyExists", "object is being deleted: configmaps \"held\" already exists")
+    );
     let nowhere = server.post("/api/v1/namespaces/none/configmaps", json!({"metadata": {"name": "a"}})).await;
     assert_eq!(nowhere.bad(), (404, "NotFound", "namespaces \"none\" not found"));
     let unnamed = server.post(MAPS, json!({"metadata": {"name": "A_b"}})).await;
