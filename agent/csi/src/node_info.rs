@@ -16,7 +16,8 @@ use crate::{Context, Error, request};
 const NODE_ID: &str = "csi.volume.kubernetes.io/nodeid";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(60));
 
-/// Removes the drivers that are gone, those of an earlier run too, and updates the others. Never returns.
+/// Creates the CSINode, removes the drivers that are gone, those of an earlier run too, and updates the others.
+/// Never returns.
 pub(crate) async fn run(context: &Context) {
     let (mut drivers, mut backoff) = (context.drivers.subscribe(), RETRY);
     loop {
@@ -78,7 +79,6 @@ async fn reconcile(context: &Context, only: Option<&Driver>) -> Result<(), Error
     }
     let mut object = match found {
         Some(object) => object,
-        None if drivers.is_empty() => return Ok(()),
         None => request("create the CSINode", api.create(&empty(&node))).await?,
     };
     // An entry is immutable but for its limit: one that differs otherwise goes in a write of its own.

@@ -30,6 +30,12 @@ fn the_csi_node_and_the_node_show_the_registered_driver() {
         ..Identity::default()
     };
 
+    for each in items(&api.get("/api/v1/nodes").unwrap()["items"]) {
+        let path = format!("{STORAGE}/csinodes/{}", text(&each["metadata"]["name"]));
+        let object = eventually("a node without drivers has a CSINode too", || api.get(&path));
+        assert_eq!(object["metadata"]["ownerReferences"][0]["uid"], each["metadata"]["uid"]);
+    }
+
     let driver = Driver::start(&node.host, name, &[]);
     for id in ["first", "second"] {
         driver.register(in_rack("r1", id)).unwrap();
