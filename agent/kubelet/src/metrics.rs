@@ -20,6 +20,7 @@ pub(crate) struct Metrics {
     pub(crate) started_pods_errors: IntCounter,
     pub(crate) started_containers: IntCounterVec,
     pub(crate) started_containers_errors: IntCounterVec,
+    pub(crate) hook_fallbacks: IntCounter,
     pub(crate) evictions: IntCounterVec,
     pub(crate) pod_start_duration: Histogram,
     pub(crate) pod_worker_duration: HistogramVec,
@@ -85,6 +86,10 @@ impl Metrics {
                 "kubelet_started_containers_errors_total",
                 "Containers that failed to start.",
                 &["container_type", "code"],
+            ),
+            hook_fallbacks: counter(
+                "kubelet_lifecycle_handler_http_fallbacks_total",
+                "HTTPS hooks that were delivered by HTTP.",
             ),
             evictions: counters("kubelet_evictions", "Pods that were evicted.", &["eviction_signal"]),
             pod_start_duration: register(r, Histogram::with_opts(pod_start)),

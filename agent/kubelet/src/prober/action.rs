@@ -3,21 +3,25 @@
 use std::time::Duration;
 
 use skiff_kube::IntOrString;
-use skiff_kube::core::{Container, ExecAction, GRPCAction, LifecycleHandler, Probe};
+use skiff_kube::core::{Container, ExecAction, GRPCAction, LifecycleHandler, ObjectReference, Probe};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tonic::Code;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::http;
+use super::cause;
+use super::http::{self, Delivery};
 use crate::context::Context;
 use crate::pacer::Pacer;
 use crate::spec::expand_static;
 
 /// The most that is kept of a command's output.
 const MAX_OUTPUT: usize = 10 << 10;
+/// A gRPC probe connects this often until its time is over.
+const GRPC_RECONNECT: Duration = Duration::from_secs(1);
 
 /// A running container.
 #[derive(Clone, Debug)]
@@ -25,6 +29,8 @@ pub(crate) struct Target {
     pub(crate) id: String,
     /// The pod's first address.
     pub(crate) ip: String,
+    /// For events.
+    pub(crate) pod: ObjectReference,
     pub(crate) container: Container,
     pub(crate) pacer: Pacer,
 }
@@ -84,19 +90,14 @@ pub(super) async fn probe(context: &Context, target: &Target, probe: &Probe, lim
         };
         match timeout(limit, TcpStream::connect(&authority)).await {
             Ok(Ok(_)) => Outcome::Success,
-            Ok(Err(error)) => Outcome::Failure(format!("dial tcp {authority}: connect: {}", error.kind())),
+            Ok(Err(error)) => Outcome::Failure(cause::dial(&authority, &error)),
             Err(_) => Outcome::Failure(format!("dial tcp {authority}: i/o timeout")),
         }
     } else if let Some(action) = &probe.grpc {
         let Some(authority) = target.authority(None, &IntOrString::Int(action.port)) else {
             return no_port(IntOrString::Int(action.port));
         };
-        let late = || {
-            Outcome::Failure(format!(
-                "timeout: health rpc to {authority:?} did not complete within {limit:?}"
-            ))
-        };
-        timeout(limit, Box::pin(grpc(&authority, action))).await.unwrap_or_else(|_| late())
+        Box::pin(grpc(&authority, action, limit)).await
     } else {
         Outcome::Unknown("missing probe handler".to_owned())
     }
@@ -125,19 +126,39 @@ async fn exec(context: &Context, target: &Target, action: &ExecAction, limit: Du
     }
 }
 
-async fn grpc(authority: &str, action: &GRPCAction) -> Outcome {
-    let connected = async {
-        Endpoint::from_shared(format!("http://{authority}"))?.user_agent(http::PROBE_AGENT)?.connect().await
+async fn grpc(authority: &str, action: &GRPCAction, limit: Duration) -> Outcome {
+    let deadline = Instant::now() + limit;
+    let endpoint = Endpoint::from_shared(format!("http://{authority}"));
+    let Ok(endpoint) = endpoint.and_then(|endpoint| endpoint.user_agent(http::PROBE_AGENT)) else {
+        return Outcome::Failure(format!("error: failed to connect service at {authority:?}"));
     };
-    let Ok(channel) = connected.await else {
-        return Outcome::Failure(format!("failed to connect service {authority:?}"));
+    let connected = async {
+        loop {
+            if let Ok(channel) = endpoint.connect().await {
+                return channel;
+            }
+            sleep(GRPC_RECONNECT).await;
+        }
+    };
+    let Ok(channel) = timeout_at(deadline, connected).await else {
+        return Outcome::Failure(format!(
+            "timeout: failed to connect service {authority:?} within {limit:?}: context deadline exceeded"
+        ));
     };
     let request = HealthCheckRequest { service: action.service.clone().unwrap_or_default() };
-    match HealthClient::new(channel).check(request).await.map(|response| response.into_inner().status()) {
+    let mut client = HealthClient::new(channel);
+    let Ok(answer) = timeout_at(deadline, client.check(request)).await else {
+        return Outcome::Failure(format!("timeout: health rpc did not complete within {limit:?}"));
+    };
+    match answer.map(|response| response.into_inner().status()) {
         Ok(ServingStatus::Serving) => Outcome::Success,
         Ok(status) => {
             Outcome::Failure(format!("service unhealthy (responded with {:?})", status.as_str_name()))
         }
+        Err(status) if status.code() == Code::Unimplemented => Outcome::Failure(format!(
+            "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
+            status.message()
+        )),
         Err(status) => {
             Outcome::Failure(format!("error: health rpc probe failed: {}", skiff_cri::Error::from(status)))
         }
@@ -162,7 +183,15 @@ pub(crate) async fn hook(
             }),
         }
     } else if let Some(action) = &handler.http_get {
-        Ok(http::hook(target, action).await?)
+        let delivery = http::hook(target, action).await?;
+        if let Delivery::InClear(host) = delivery {
+            context.metrics.hook_fallbacks.inc();
+            let message = format!(
+                "request to HTTPS lifecycle hook {host} got HTTP response, retry with HTTP succeeded"
+            );
+            context.recorder.warning(&target.pod, "LifecycleHTTPFallback", message);
+        }
+        Ok(())
     } else if let Some(action) = &handler.sleep {
         sleep(Duration::from_secs(action.seconds.max(0).unsigned_abs())).await;
         Ok(())
@@ -186,7 +215,8 @@ mod tests {
         let authority = incoming.local_addr().unwrap().to_string();
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
         let outcome = async |service: &str| {
-            grpc(&authority, &GRPCAction { port: 0, service: Some(service.into()) }).await
+            grpc(&authority, &GRPCAction { port: 0, service: Some(service.into()) }, Duration::from_secs(60))
+                .await
         };
         assert_eq!(outcome("").await, Outcome::Success);
         assert_eq!(
@@ -196,5 +226,18 @@ mod tests {
         assert!(
             matches!(outcome("unknown").await, Outcome::Failure(message) if message.contains("NotFound"))
         );
+    }
+
+    #[tokio::test]
+    async fn a_grpc_probe_of_a_closed_port_tries_until_its_time_is_over() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let authority = socket.local_addr().unwrap().to_string();
+        let outcome =
+            grpc(&authority, &GRPCAction { port: 0, service: None }, Duration::from_millis(20)).await;
+        let expected = format!(
+            "timeout: failed to connect service {authority:?} within 20ms: context deadline exceeded"
+        );
+        assert_eq!(outcome, Outcome::Failure(expected));
     }
 }

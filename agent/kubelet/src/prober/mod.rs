@@ -1,6 +1,7 @@
 //! Runs the probes of a container. Upstream: `pkg/kubelet/prober`.
 
 pub(crate) mod action;
+mod cause;
 mod http;
 
 use std::sync::Arc;

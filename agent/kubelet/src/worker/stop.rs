@@ -78,6 +78,7 @@ impl Worker {
                 let target = Target {
                     id: run.id().to_owned(),
                     ip: String::new(),
+                    pod: pod.reference(),
                     container: core::Container::default(),
                     pacer: self.handle.pacer.clone(),
                 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use skiff_cri::pb::ContainerState;
 use skiff_kube::core::Pod;
-use skiff_kube::jiff;
+use skiff_kube::{Object, jiff};
 
 use super::plan::restarts_on_failure;
 use super::view::{ContainerRecord, Stop};
@@ -59,6 +59,7 @@ impl Worker {
         Target {
             id: id.to_owned(),
             ip,
+            pod: pod.reference(),
             container: member.spec.clone().into_owned(),
             pacer: self.handle.pacer.clone(),
         }
