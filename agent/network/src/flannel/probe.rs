@@ -25,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(20);
 /// How long an answer may take.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// An echo without an answer is sent again after this long, twice.
+const RESEND: Duration = Duration::from_millis(100);
 /// How long a report waits for the API server to confirm that this node still exists.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
 /// Probes in a row that must agree.
@@ -80,8 +82,17 @@ impl Target {
         if self.port.is_some() { self.cidr.network() } else { self.public_ip }
     }
 
+    /// Whether one of three packets of a size is echoed, since any may be lost by chance.
     async fn echoes(&self, size: u32) -> io::Result<bool> {
-        icmp::echo(self.address(), size, TIMEOUT).await
+        let attempt = |earlier: u32| async move {
+            sleep(RESEND * earlier).await;
+            match icmp::echo(self.address(), size, TIMEOUT).await {
+                Ok(false) => Ok(()),
+                // It ends the other attempts.
+                decided => Err(decided),
+            }
+        };
+        tokio::try_join!(attempt(0), attempt(1), attempt(2)).err().unwrap_or(Ok(false))
     }
 
     pub(super) async fn probe(&self) -> io::Result<Outcome> {
@@ -114,22 +125,28 @@ impl Target {
         Ok(passes + self.overhead)
     }
 
-    async fn problem(&self, outcome: Outcome) -> io::Result<Problem> {
+    /// `None` if packets were lost for another reason than their size.
+    pub(super) async fn problem(&self, outcome: Outcome) -> io::Result<Option<Problem>> {
         let Target { name, public_ip, .. } = self;
         if outcome == Outcome::TooLarge {
             let (sent, found) = (self.mtu + self.overhead, self.path_mtu().await?);
+            // A bisection gives some size even if the path has failed or recovered meanwhile.
+            let largest = found - self.overhead;
+            if tokio::try_join!(self.echoes(largest), self.echoes(largest + 1))? != (true, false) {
+                return Ok(None);
+            }
             let message = format!(
                 "Packets of {sent} bytes to node {name} ({public_ip}) are lost, and the largest that pass have \
                  {found}: correct the MTU of the network, or set Backend.MTU to {found} in --flannel-conf on all nodes"
             );
-            return Ok(Problem::new(Reason::OverlayMtuTooLarge, message));
+            return Ok(Some(Problem::new(Reason::OverlayMtuTooLarge, message)));
         }
         let message = format!(
             "Node {name} is running but does not answer over the overlay: open UDP port {} between this node \
              and {public_ip}, in both directions",
             self.port.unwrap_or_default()
         );
-        Ok(Problem::new(Reason::OverlayPortClosed, message))
+        Ok(Some(Problem::new(Reason::OverlayPortClosed, message)))
     }
 }
 
@@ -167,7 +184,7 @@ impl State {
         let (outcome, failed) = (self.target.probe().await?, self.problem.is_some());
         if self.note(outcome) && self.problem.is_none() {
             if !is_deleted(api.get(node)).await {
-                self.problem = Some(self.target.problem(outcome).await?);
+                self.problem = self.target.problem(outcome).await?;
             }
         } else if failed && outcome == Outcome::Fine {
             info!(node = self.target.name, cidr = %self.target.cidr, "the peer answers over the overlay again");

@@ -292,6 +292,10 @@ fn probes_tell_a_closed_port_from_a_stopped_agent_and_measure_the_mtu() {
         peer.sh(&format!("nft 'flush ruleset; table inet t {{ chain c {{ type filter hook input priority 0; {what} drop; }}; }}'"))
     };
     assert_eq!(probe(), all(Outcome::Fine));
+    // Losses that have passed, or that hit only some packets, are no wrong MTU.
+    assert!(here.block_on(targets[0].problem(Outcome::TooLarge)).unwrap().is_none());
+    drop_at_peer("iifname eth0 meta length > 1000 numgen inc mod 3 == 0");
+    assert_eq!(probe(), all(Outcome::Fine));
     drop_at_peer("iifname \"flannel*\" meta l4proto { icmp, icmpv6 }");
     assert_eq!(probe(), all(Outcome::Fine));
     drop_at_peer("udp dport 8472");
