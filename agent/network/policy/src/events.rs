@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
 use skiff_health::{Area, Check};
 use skiff_kube::Object;
@@ -14,6 +15,8 @@ use crate::{Error, blocking};
 
 /// New events of one namespace in one reconciliation. The others follow later, and do not fill the node's queue.
 const MAX_BURST: usize = 10;
+/// How long the first lists of the informers and of the kubelet may take before that is a fault.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Events<'a> {
     recorder: &'a Recorder,
@@ -22,6 +25,8 @@ pub(crate) struct Events<'a> {
     /// With the UID of their policy.
     problems: BTreeSet<(String, String)>,
     sysctls_off: Vec<&'static str>,
+    /// Since when the rules are not current.
+    outdated_since: Option<Instant>,
     rules_check: Check,
     bridge_check: Check,
 }
@@ -34,6 +39,7 @@ impl<'a> Events<'a> {
             failure: None,
             problems: BTreeSet::new(),
             sysctls_off: Vec::new(),
+            outdated_since: None,
             rules_check: Check::new(Area::Node),
             bridge_check: Check::new(Area::Node),
         }
@@ -52,9 +58,11 @@ impl<'a> Events<'a> {
         self.failure = failure;
     }
 
-    /// Reports to `skiff status` why the rules are not current. That includes a normal start, which gets no event.
-    pub(crate) fn not_current(&self, error: Option<&Error>) {
-        self.rules_check.set(error.map(|cause| format!("cannot program NetworkPolicies: {cause}")));
+    /// Reports to `skiff status` why the rules are not current. That includes a slow start, which gets no event.
+    pub(crate) fn not_current(&mut self, error: Option<&Error>) {
+        self.outdated_since = error.map(|_| self.outdated_since.unwrap_or_else(Instant::now));
+        let lasted = self.outdated_since.map(|since| since.elapsed()).unwrap_or_default();
+        self.rules_check.set(error.and_then(|cause| fault(cause, lasted)));
     }
 
     pub(crate) fn policy_problems<'p>(&mut self, all: impl Iterator<Item = (&'p NetworkPolicy, &'p String)>) {
@@ -104,5 +112,26 @@ impl<'a> Events<'a> {
     /// Without rules, it does not matter what bypasses them.
     pub(crate) fn no_rules(&self) {
         self.bridge_check.pass();
+    }
+}
+
+/// What to say of rules that have not been current for some time; nothing while first lists are merely under way.
+fn fault(cause: &Error, lasted: Duration) -> Option<String> {
+    let is_waiting = matches!(cause, Error::Api(skiff_kube::Error::NotSynced) | Error::NotRestored);
+    (!is_waiting || lasted >= PATIENCE).then(|| format!("cannot program NetworkPolicies: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_first_lists_is_a_fault_only_if_it_lasts() {
+        for waiting in [Error::Api(skiff_kube::Error::NotSynced), Error::NotRestored] {
+            assert_eq!(fault(&waiting, Duration::from_secs(1)), None);
+            assert!(fault(&waiting, PATIENCE).is_some());
+        }
+        let refused = Error::Api(skiff_kube::Error::Transport("connection refused".to_owned()));
+        assert!(fault(&refused, Duration::ZERO).unwrap().ends_with("connection refused"));
     }
 }

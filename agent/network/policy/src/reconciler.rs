@@ -74,8 +74,8 @@ impl<'a> Reconciler<'a> {
         changed.mark_changed();
         loop {
             let (requests, began) = (std::mem::take(&mut *controller.requests.lock()), Instant::now());
-            // An informer marks its change a moment after a waiting pod can have seen it.
-            if changed.borrow_and_update().has_changed() || !requests.is_empty() {
+            // An informer marks its change a moment after a waiting pod can have seen it, and a failed list never.
+            if changed.borrow_and_update().has_changed() || !requests.is_empty() || self.outdated.is_some() {
                 self.outdated = self.replan().await.err().map(Arc::new);
             }
             let check = next_check <= began || !requests.is_empty();
@@ -96,7 +96,7 @@ impl<'a> Reconciler<'a> {
                 next_check = Instant::now() + (took * 10).clamp(CHECK, MAX_CHECK);
             }
             // A node without rules has nothing to check.
-            let needs_check = result.is_err() || self.table.programmed;
+            let needs_check = failure.is_some() || self.table.programmed;
             let due = async {
                 sleep(took.clamp(if result.is_err() { CHECK } else { PAUSE }, CHECK)).await;
                 tokio::select! {
