@@ -83,7 +83,7 @@ fn every_node_serves_the_port_and_policy_local_keeps_the_clients_address() {
         }
 
         ns.api.delete(&ns.path("services/web"));
-        ns.api.absent(&ns.path("services/web")).expect("no finalizer holds it");
+        eventually("its finalizer lets it go", || ns.api.absent(&ns.path("services/web")));
         nodes.iter().for_each(|node| wait_answer(cluster, node, 7100, None));
     }
 }

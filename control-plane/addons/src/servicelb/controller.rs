@@ -1,4 +1,4 @@
-//! Reconciles the status of one Service.
+//! Reconciles the status and the finalizer of one Service.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use skiff_kube::core::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use skiff_kube::{Cached, Error, Lister, Loopback, Object, ObjectKey, WatchEvent};
 use skiff_servicelb::{annotation, wants_load_balancer};
 
-use super::FIELD_MANAGER;
 use super::ingress::{Offer, ingress};
 use super::ownership::Owner;
+use super::{FIELD_MANAGER, finalizer};
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// How long the nodes have to take up a new Service before it counts as unavailable.
+/// How long the nodes have to take up a new Service before it counts as unavailable, and to drop a deleted one.
 const GRACE_SECONDS: i64 = 10;
 
 /// Each Node's offer, with the resourceVersion that it was read from.
@@ -34,7 +34,7 @@ pub(super) struct StatusController {
 }
 
 /// Whether a Service is of that type, without decoding the rest.
-pub(super) fn is_load_balancer(service: &Cached<Service>) -> bool {
+fn is_load_balancer(service: &Cached<Service>) -> bool {
     #[derive(Deserialize)]
     struct Partial {
         spec: Spec,
@@ -44,6 +44,11 @@ pub(super) fn is_load_balancer(service: &Cached<Service>) -> bool {
         r#type: String,
     }
     service.project().is_ok_and(|service: Partial| service.spec.r#type == "LoadBalancer")
+}
+
+/// Whether a Service is a load balancer, or may have to be released from having been one.
+pub(super) fn is_concerned(service: &Cached<Service>) -> bool {
+    is_load_balancer(service) || finalizer::is_on(service)
 }
 
 fn ingress_of(service: &Service) -> &[LoadBalancerIngress] {
@@ -128,6 +133,43 @@ impl StatusController {
         Ok(ingress(&serving, spec.ip_families.as_deref().unwrap_or_default()))
     }
 
+    /// How much longer a deleted Service waits for the Ready nodes that still serve it.
+    fn still_served(&self, service: &Service) -> Option<Duration> {
+        let deleted = service.metadata.deletion_timestamp.as_ref()?.0.as_second();
+        let left = deleted.saturating_add(GRACE_SECONDS).saturating_sub(skiff_kube::now_seconds());
+        let entry = annotation::entry(service);
+        let waits = left > 0 && self.nodes.all().iter().any(|node| Offer::of(node).services.contains(&entry));
+        waits.then(|| Duration::from_secs(left.min(GRACE_SECONDS).unsigned_abs()))
+    }
+
+    /// Takes back the status and the finalizer of a Service that is not, or no longer, this load balancer's.
+    async fn release(
+        &self,
+        context: &ReconcileContext,
+        cached: &Cached<Service>,
+        service: &Service,
+        owner: Owner,
+    ) -> ReconcileResult {
+        if owner == Owner::ServiceLb && !ingress_of(service).is_empty() {
+            set_ingress(context, &self.services, service, Vec::new()).await?;
+        }
+        // One that came with a copy of the Service has another manager, and nobody else would remove it.
+        let has_class = service.spec.as_ref().is_some_and(|spec| spec.load_balancer_class.is_some());
+        let is_foreign = has_class
+            || (owner == Owner::Other && !ingress_of(service).is_empty())
+            || (is_load_balancer(cached) && !service.is_deleting());
+        if !service.has_finalizer(finalizer::NAME)
+            || (is_foreign && Owner::of_finalizer(cached)? != Owner::ServiceLb)
+        {
+            return Ok(None);
+        }
+        let wait = self.still_served(service);
+        if wait.is_none() {
+            finalizer::remove(context, &self.services, service).await?;
+        }
+        Ok(wait)
+    }
+
     /// Records once that no node serves a Service. One that never had an address is given some time first.
     fn unavailable(&self, context: &ReconcileContext, service: &Service) -> Option<Duration> {
         let created = service.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
@@ -155,30 +197,28 @@ impl Controller for StatusController {
     fn watches(&self) -> Vec<Watch<'_>> {
         vec![
             self.services
-                .watch(|event| if event.objects().any(is_load_balancer) { event.keys() } else { Vec::new() }),
+                .watch(|event| if event.objects().any(is_concerned) { event.keys() } else { Vec::new() }),
             self.nodes.watch(StatusController::node_changed),
             self.slices.watch(|event| self.slice_changed(event)),
         ]
     }
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
-        // The API server clears the status of a Service that changes its type.
-        let Some(cached) = self.services.get(key).filter(is_load_balancer) else {
+        let Some(cached) = self.services.get(key).filter(is_concerned) else {
             self.unavailable.lock().remove(key);
             return Ok(None);
         };
         let (service, owner) = (cached.decode()?, Owner::of(&cached)?);
         let current = ingress_of(&service);
-        if !wants_load_balancer(&service) {
-            if owner == Owner::ServiceLb {
-                set_ingress(context, &self.services, &service, Vec::new()).await?;
-            }
-            return Ok(None);
-        }
-        if owner == Owner::Other && !current.is_empty() {
-            return Ok(None);
+        if !wants_load_balancer(&service) || (owner == Owner::Other && !current.is_empty()) {
+            return self.release(context, &cached, &service, owner).await;
         }
         let desired = self.desired(&service)?;
+        if !desired.is_empty() && !service.has_finalizer(finalizer::NAME) {
+            // Its write brings the Service here again, for the status.
+            finalizer::add(context, &self.services, &service).await?;
+            return Ok(None);
+        }
         if desired != current {
             set_ingress(context, &self.services, &service, desired.clone()).await?;
         }

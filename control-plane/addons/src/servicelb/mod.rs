@@ -1,10 +1,9 @@
 //! The server's part of the service load balancer: writes `status.loadBalancer` from what the nodes say they serve.
 //!
-//! Nothing outside a node's own rules has to be cleaned up, so Services get no finalizer.
-//!
 //! Upstream: `pkg/cloudprovider/servicelb.go` of K3s.
 
 mod controller;
+mod finalizer;
 mod ingress;
 mod ownership;
 
@@ -20,7 +19,7 @@ use skiff_kube::leaderelection::LeaderElector;
 use skiff_kube::{Backoff, Error, Lister, Loopback, LoopbackServer};
 use tokio::sync::watch;
 
-use self::controller::{StatusController, is_load_balancer, set_ingress};
+use self::controller::{StatusController, is_concerned, set_ingress};
 use self::ownership::Owner;
 use crate::USER;
 
@@ -67,7 +66,7 @@ impl ServiceLb {
         .boxed()
     }
 
-    /// For `--disable servicelb`: clears every status that an earlier run wrote, and ends.
+    /// For `--disable servicelb`: clears every status and finalizer that an earlier run wrote, and ends.
     pub fn run_disabled(self, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
         async move { _ = retry(&mut stop, || self.clear()).await }.boxed()
     }
@@ -75,7 +74,7 @@ impl ServiceLb {
     async fn first_load_balancer(&self) -> Result<(), Error> {
         let (mut services, revision) = self.services.snapshot().await?;
         let mut events = self.services.events_after(revision);
-        while !services.iter().any(is_load_balancer) {
+        while !services.iter().any(is_concerned) {
             let batch = events.next().await.ok_or(Error::NotSynced)??;
             services = batch.into_iter().filter_map(|event| event.new).collect();
         }
@@ -85,10 +84,13 @@ impl ServiceLb {
     async fn clear(&self) -> Result<(), Error> {
         let recorder = Recorder::start(self.client.clone(), FIELD_MANAGER, "");
         let (context, mut result) = (ReconcileContext::new(self.client.clone(), recorder), Ok(()));
-        for cached in self.services.snapshot().await?.0 {
-            if is_load_balancer(&cached) && Owner::of(&cached)? == Owner::ServiceLb {
-                result =
-                    result.and(set_ingress(&context, &self.services, &cached.decode()?, Vec::new()).await);
+        for cached in self.services.snapshot().await?.0.into_iter().filter(is_concerned) {
+            let (service, has_own_status) = (cached.decode()?, Owner::of(&cached)? == Owner::ServiceLb);
+            if has_own_status {
+                result = result.and(set_ingress(&context, &self.services, &service, Vec::new()).await);
+            }
+            if has_own_status || Owner::of_finalizer(&cached)? == Owner::ServiceLb {
+                result = result.and(finalizer::remove(&context, &self.services, &service).await);
             }
         }
         result

@@ -2,9 +2,12 @@
 
 use serde_json::{Value, json};
 use skiff_addons::servicelb::ServiceLb;
+use skiff_apiserver::engine::Propagation;
 use tokio::sync::watch;
 
 use crate::cluster::Cluster;
+
+const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 
 fn start(cluster: &Cluster, identity: &str) -> watch::Sender<bool> {
     let (stop, stopping) = watch::channel(false);
@@ -32,6 +35,10 @@ async fn serve(cluster: &Cluster, node: &str, address: &str, services: &[&Value]
         .await;
 }
 
+fn is_held(service: &Value) -> bool {
+    service["metadata"]["finalizers"] == json!([FINALIZER])
+}
+
 async fn until_ingress(cluster: &Cluster, name: &str, addresses: &[&str]) -> Value {
     let listed = |service: &Value| {
         let ingress = service["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten();
@@ -50,7 +57,7 @@ async fn the_status_follows_addresses_readiness_and_local_endpoints() {
     serve(cluster, "n2", "10.0.0.2", &[&web]).await;
     let written = until_ingress(cluster, "web", &["10.0.0.1", "10.0.0.2"]).await;
     assert_eq!(written["status"]["loadBalancer"]["ingress"][0]["ipMode"], "Proxy");
-    assert_eq!(written["metadata"].get("finalizers"), None);
+    assert_eq!(written["metadata"]["finalizers"], json!([FINALIZER]));
     cluster.until_event("web", "UpdatedLoadBalancer").await;
 
     let _next = start(cluster, "b");
@@ -81,6 +88,32 @@ async fn the_status_follows_addresses_readiness_and_local_endpoints() {
 }
 
 #[tokio::test]
+async fn the_finalizer_goes_with_the_type_or_the_service_unless_it_is_another_controllers() {
+    let cluster = &Cluster::idle().await;
+    let place = |name| ("", "services", name);
+    create(cluster, "classed", Some("example.com/lb")).await;
+    create(cluster, "copied", None).await;
+    for name in ["classed", "copied"] {
+        cluster.edit(place(name), |service| service["metadata"]["finalizers"] = json!([FINALIZER])).await;
+        cluster.delete(place(name), Propagation::Background).await;
+    }
+    let _leader = start(cluster, "a");
+    cluster.until_gone(place("copied")).await;
+
+    let (changed, deleted) = (create(cluster, "changed", None).await, create(cluster, "deleted", None).await);
+    serve(cluster, "n1", "10.0.0.1", &[&changed, &deleted]).await;
+    for name in ["changed", "deleted"] {
+        assert!(is_held(&until_ingress(cluster, name, &["10.0.0.1"]).await));
+    }
+    cluster.edit(place("changed"), |service| service["spec"]["type"] = "NodePort".into()).await;
+    cluster.until(place("changed"), |service| !is_held(service)).await;
+    cluster.delete(place("deleted"), Propagation::Background).await;
+    serve(cluster, "n1", "10.0.0.1", &[]).await;
+    cluster.until_gone(place("deleted")).await;
+    assert!(is_held(&cluster.until(place("classed"), |_| true).await));
+}
+
+#[tokio::test]
 async fn other_controllers_keep_their_status_and_disabling_clears_only_its_own() {
     let cluster = &Cluster::idle().await;
     let classed = create(cluster, "classed", Some("example.com/lb")).await;
@@ -88,10 +121,14 @@ async fn other_controllers_keep_their_status_and_disabling_clears_only_its_own()
     let theirs = |status: &mut Value| status["loadBalancer"] = json!({"ingress": [{"ip": "192.0.2.9"}]});
     let foreign = cluster.edit_status(("", "services", "foreign"), theirs).await;
     let (own, unserved) = (create(cluster, "own", None).await, create(cluster, "unserved", None).await);
-    serve(cluster, "n1", "10.0.0.1", &[&classed, &foreign, &own]).await;
+    let dropped = create(cluster, "dropped", None).await;
+    serve(cluster, "n1", "10.0.0.1", &[&classed, &foreign, &own, &dropped]).await;
     let (stop, stopping) = watch::channel(false);
     let running = tokio::spawn(ServiceLb::new(cluster.server.clone(), "a").unwrap().run(stopping));
     let own = until_ingress(cluster, "own", &["10.0.0.1"]).await;
+    until_ingress(cluster, "dropped", &["10.0.0.1"]).await;
+    serve(cluster, "n1", "10.0.0.1", &[&classed, &foreign, &own]).await;
+    assert!(is_held(&until_ingress(cluster, "dropped", &[]).await));
     cluster.until_event("unserved", "UnAvailableLoadBalancer").await;
     let is_unwritten = async |service: &Value| {
         let now =
@@ -105,6 +142,9 @@ async fn other_controllers_keep_their_status_and_disabling_clears_only_its_own()
     let (_stop, stopping) = watch::channel(false);
     ServiceLb::new(cluster.server.clone(), "a").unwrap().run_disabled(stopping).await;
     until_ingress(cluster, "own", &[]).await;
+    for name in ["own", "dropped"] {
+        cluster.until(("", "services", name), |service| !is_held(service)).await;
+    }
     for service in [&classed, &foreign, &unserved] {
         assert!(is_unwritten(service).await, "{}", service["metadata"]["name"]);
     }
