@@ -32,6 +32,8 @@ pub enum Error {
     GetClaim(String, skiff_kube::Error),
     #[error("ResourceClaim {0} is not allocated and reserved for this pod")]
     NotReserved(String),
+    #[error("old ResourceClaim with same name {0} and different UID {1} still exists on the node")]
+    OldClaim(String, String),
     #[error("cannot write {0}: {1}")]
     Checkpoint(PathBuf, io::Error),
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::dra::Driver;
 use crate::plugins::Resource;
@@ -14,6 +15,8 @@ pub(crate) struct State {
     pub(crate) resources: BTreeMap<String, Resource>,
     /// By the serial number of their registration. During a rolling update two have the same name.
     pub(crate) drivers: BTreeMap<u64, Driver>,
+    /// When a driver last stopped, until its ResourceSlices are due for deletion.
+    pub(crate) departures: BTreeMap<String, Instant>,
     /// By UID.
     pub(crate) pods: BTreeMap<String, PodRecord>,
     serial: u64,

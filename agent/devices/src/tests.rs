@@ -293,13 +293,18 @@ async fn only_the_slices_of_an_absent_driver_are_deleted() {
     let devices = Devices::load(Config { client: Arc::new(fake.clone()), ..config(dir.path(), "1") });
     let (socket, context) = (dir.path().join("dra"), devices.0.clone());
     let _driver = fake.listen(&socket);
-    let _registered =
+    let registered =
         crate::dra::register(&context, "present".into(), socket, &["v1.DRAPlugin".into()]).unwrap();
     let _wiper = Task::spawn(async move { crate::dra::wipe_slices(&context).await });
     tokio::time::sleep(Duration::from_secs(29)).await;
     assert_eq!(fake.calls(), [""; 0]);
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(fake.calls(), ["DELETE absent"]);
+    drop(registered);
+    tokio::time::sleep(Duration::from_secs(29)).await;
+    assert_eq!(fake.calls(), [""; 0]);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(fake.calls(), ["DELETE present"]);
 }
 
 #[tokio::test]
@@ -320,6 +325,12 @@ async fn a_claim_is_prepared_for_its_first_pod_and_unprepared_after_its_last() {
     assert!(!devices.are_held_by("p"));
     let _driver = (fake.listen(&socket), register(&devices));
     assert!(matches!(devices.prepare(&stranger).await, Err(Error::NotReserved(_))));
+    let namespace = p.metadata.namespace.clone().unwrap_or_default();
+    let claim = dra::Claim { namespace, uid: "0".into(), name: "shared".into() };
+    let old = crate::state::ClaimRecord { claim, drivers: Default::default() };
+    devices.0.state.lock().pods.entry("stranger".into()).or_default().claims.insert("shared".into(), old);
+    assert!(matches!(devices.prepare(&p).await, Err(Error::OldClaim(..))));
+    devices.release("stranger").await.unwrap();
     tokio::try_join!(devices.prepare(&p), devices.prepare(&q)).unwrap();
     assert_eq!(fake.calls(), ["prepare"]);
     let reported = || json!(devices.health(&p, "main"))[0]["resources"][0].clone();

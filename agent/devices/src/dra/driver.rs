@@ -11,7 +11,7 @@ use skiff_kube::api::resource::v1::ResourceSlice;
 use skiff_kube::controller::delete_options;
 use skiff_kube::{Api, Object, Selector, Task};
 use tokio::net::UnixStream;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Status};
@@ -129,12 +129,14 @@ impl Monitor {
     fn set(&self, is_connected: bool, health: BTreeMap<DeviceName, Report>) {
         let mut state = self.context.state.lock();
         let Some(driver) = state.drivers.get_mut(&self.serial) else { return };
+        let departed = (driver.is_connected && !is_connected).then(|| (driver.name.clone(), Instant::now()));
         if driver.is_connected != is_connected {
             self.context.drivers_changed.notify_one();
         } else if driver.health == health {
             return;
         }
         (driver.is_connected, driver.health) = (is_connected, health);
+        state.departures.extend(departed);
         self.context.notify();
     }
 
@@ -178,31 +180,37 @@ impl Monitor {
 
 /// Deletes the node's ResourceSlices whose driver is gone, so that no pod is scheduled for their devices.
 pub(crate) async fn wipe_slices(context: &Context) {
+    // Any driver may have gone while the kubelet was away.
+    sleep(WIPING_DELAY).await;
+    wipe(context, None).await;
     loop {
-        let before: Vec<String> = {
-            let state = context.state.lock();
-            state
-                .drivers
-                .values()
-                .filter(|driver| driver.is_connected)
-                .map(|driver| driver.name.clone())
-                .collect()
+        let departures = context.state.lock().departures.clone();
+        let Some((name, at)) = departures.into_iter().min_by_key(|(_, at)| *at) else {
+            context.drivers_changed.notified().await;
+            continue;
         };
-        sleep(WIPING_DELAY).await;
-        match wipe(context, &before).await {
-            Ok(()) => context.drivers_changed.notified().await,
-            Err(error) => {
-                tracing::debug!(%error, "cannot delete the ResourceSlices of absent drivers; retrying")
-            }
-        }
+        sleep_until(at + WIPING_DELAY).await;
+        // It may have come and gone again.
+        context.state.lock().departures.retain(|other, since| *other != name || *since != at);
+        wipe(context, Some(&name)).await;
     }
 }
 
-async fn wipe(context: &Context, spared: &[String]) -> Result<(), skiff_kube::Error> {
+async fn wipe(context: &Context, only: Option<&str>) {
+    while let Err(error) = try_wipe(context, only).await {
+        tracing::debug!(%error, "cannot delete the ResourceSlices of absent drivers; retrying");
+        sleep(WIPING_DELAY).await;
+    }
+}
+
+async fn try_wipe(context: &Context, only: Option<&str>) -> Result<(), skiff_kube::Error> {
+    let is_gone = |name: &str| {
+        let state = context.state.lock();
+        find(&state, name).is_none() && !state.departures.contains_key(name)
+    };
     let api = Api::<ResourceSlice>::all(&context.config.client);
     for slice in api.list(&Selector::field("spec.nodeName", &context.config.node_name)).await?.items {
-        let is_absent = find(&context.state.lock(), &slice.spec.driver).is_none();
-        if is_absent && !spared.contains(&slice.spec.driver) {
+        if only.is_none_or(|name| name == slice.spec.driver) && is_gone(&slice.spec.driver) {
             api.delete(slice.name(), &delete_options(slice.uid())).await?;
         }
     }

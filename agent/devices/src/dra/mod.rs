@@ -58,6 +58,15 @@ fn shared(context: &Context, pod_uid: &str, claim: &Claim) -> Vec<ClaimRecord> {
     others.filter(|other| other.claim == *claim).cloned().collect()
 }
 
+/// A pod that was deleted by force may still hold an earlier claim of this name. Drivers can rely on unique names.
+fn check_name_is_free(state: &State, claim: &Claim) -> Result<(), Error> {
+    let mut namesakes = state.pods.values().filter_map(|pod| pod.claims.get(&claim.name));
+    match namesakes.find(|old| old.claim.namespace == claim.namespace && old.claim.uid != claim.uid) {
+        Some(old) => Err(Error::OldClaim(claim.name.clone(), old.claim.uid.clone())),
+        None => Ok(()),
+    }
+}
+
 async fn store(context: &Arc<Context>, pod_uid: &str, record: &ClaimRecord) -> Result<(), Error> {
     let name = record.claim.name.clone();
     context.state.lock().pods.entry(pod_uid.to_owned()).or_default().claims.insert(name, record.clone());
@@ -73,7 +82,11 @@ pub(crate) async fn prepare(context: &Arc<Context>, pod: &Pod) -> Result<(), Err
         let known = context.state.lock().pods.get(pod.uid()).and_then(|pod| pod.claims.get(name).cloned());
         let record = match known {
             Some(record) => record,
-            None => fetch(context, pod, name).await?,
+            None => {
+                let record = fetch(context, pod, name).await?;
+                check_name_is_free(&context.state.lock(), &record.claim)?;
+                record
+            }
         };
         prepare_claim(context, pod.uid(), record).await?;
     }
