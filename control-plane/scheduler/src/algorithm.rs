@@ -193,6 +193,10 @@ pub(crate) fn feasible_nodes<'a>(
             break;
         }
     }
+    if let Some(failed) = cycle.devices().and_then(DynamicResources::selector_error) {
+        let device_error = Some(Box::new(failed));
+        return Err(FitError { nodes: nodes.len(), device_error, ..FitError::default() });
+    }
     if feasible.is_empty() { Err(error) } else { Ok(feasible) }
 }
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_kube::{WatchEvent, resourceclaim};
 
 use super::{PROFILE, cached, cluster, pod};
-use crate::algorithm::{Cycle, schedule_pod};
+use crate::algorithm::{Cycle, Preemption, schedule_pod};
 use crate::nominator::Nominator;
 
 /// Schedules a pod for each claim, with one slice on node b1. Returns the devices of each; none if it stays pending.
@@ -58,6 +58,26 @@ fn a_device_has_one_claim_except_for_admin_access() {
         json!({ "allocationMode": "All", "adminAccess": true }),
     ];
     assert_eq!(allocate(on_buses(&[1, 7, 1]), &claims.map(exactly)), ["1", "", "02", "", "012"]);
+}
+
+#[test]
+fn a_selector_that_fails_on_one_node_keeps_the_pod_from_all() {
+    let (mut cache, nominator) = (cluster(), Nominator::default());
+    let object = |name: &str, spec: Value| json!({ "metadata": { "name": name, "uid": name }, "spec": spec });
+    for (node, devices) in [("a1", on_buses(&[7])), ("b1", json!([{ "name": "bare" }]))] {
+        let pool = json!({ "name": node, "resourceSliceCount": 1 });
+        let slice = json!({ "driver": "d.io", "nodeName": node, "pool": pool, "devices": devices });
+        cache.devices.slices.apply(&WatchEvent::added(cached(object(node, slice)), 1));
+    }
+    cache.devices.classes.apply(&WatchEvent::added(cached(object("gpu", json!({}))), 1));
+    let selector = json!({ "cel": { "expression": "device.attributes['d.io'].bus == 7" } });
+    let mut claim = object("c", json!({ "devices": exactly(json!({ "selectors": [selector] })) }));
+    claim["metadata"]["namespace"] = "a".into();
+    cache.devices.claims.apply(&WatchEvent::added(cached(claim), 1));
+    let pod = pod("p", "0", json!({ "resourceClaims": [{ "name": "c", "resourceClaimName": "c" }] }));
+    let cycle = Cycle::new(&pod, &cache, &nominator, &|_| None, &PROFILE);
+    let message = schedule_pod(&cycle, &mut 0).unwrap_err().message(Preemption::Skipped);
+    assert!(message.contains("CEL runtime error"), "{message}");
 }
 
 #[test]

@@ -79,6 +79,7 @@ pub(super) fn claim(
     if requests.is_empty() {
         return None;
     }
+    mappings.reverse();
     let owner = OwnerReference {
         api_version: "v1".to_owned(),
         kind: "Pod".to_owned(),

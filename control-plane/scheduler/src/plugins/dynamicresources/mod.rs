@@ -202,6 +202,14 @@ impl<'a> DynamicResources<'a> {
         self.result(node).map(drop).map_err(|error| Rejection::unresolvable(error.to_string()))
     }
 
+    /// A selector that has failed on a device of some node. The pod then goes to none, so that the mistake is seen.
+    pub(crate) fn selector_error(&self) -> Option<DeviceError> {
+        let results = self.results.borrow();
+        let errors = results.iter().filter_map(|(node, result)| Some((node, result.as_ref().err()?)));
+        let of_selectors = errors.filter(|(_, error)| matches!(error, DeviceError::Selector(..)));
+        of_selectors.min_by_key(|(node, _)| *node).map(|(_, error)| error.clone())
+    }
+
     pub(crate) fn score(&self, node: &NodeInfo) -> i64 {
         self.result(node).map_or(0, |result| result.1)
     }
