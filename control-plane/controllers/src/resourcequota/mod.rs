@@ -3,6 +3,7 @@
 //!
 //! Upstream: `pkg/controller/resourcequota`.
 
+mod devices;
 mod monitor;
 
 use std::collections::{HashMap, HashSet};
@@ -21,6 +22,7 @@ use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent, now_sec
 use skiff_kubeapis::quota::{self, Item, Scopes, Usage};
 use tokio::time::Instant;
 
+use self::devices::Lookups;
 use self::monitor::Monitors;
 use crate::manager::ControllerContext;
 
@@ -54,6 +56,8 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         monitored,
         counted: Monitors::default(),
         crds: lister(&context.client, "apiextensions.k8s.io", "customresourcedefinitions")?,
+        classes: lister(&context.client, "resource.k8s.io", "deviceclasses")?,
+        pods: lister(&context.client, "", "pods")?,
         last_used: Mutex::default(),
     });
     Ok(())
@@ -85,6 +89,8 @@ struct ResourceQuotaController {
     monitored: Vec<Lister<Value>>,
     counted: Monitors,
     crds: Lister<Value>,
+    classes: Lister<Value>,
+    pods: Lister<Value>,
     /// Each quota's `status.used` at its last reconcile, and since when it has been that.
     last_used: Mutex<HashMap<ObjectKey, (Usage, Instant)>>,
 }
@@ -157,15 +163,22 @@ impl ResourceQuotaController {
         let (hard, scopes) = (quota::parse(spec.hard.as_ref()), Scopes::of(spec));
         let mut used: Usage = hard.keys().map(|name| (name.clone(), 0)).collect();
         let mut resync = RESYNC_PERIOD;
+        self.classes.wait_for_sync().await?;
         for lister in self.listers(client, &hard).await? {
             lister.wait_for_sync().await?;
             let (objects, now) = (lister.list(namespace), now_seconds());
-            let items = objects.iter().map(|object| item(lister.resource(), object));
-            for item in items.filter(|item| scopes.matches(item)) {
+            let is_claims = lister.resource().qualified_name() == "resourceclaims.resource.k8s.io";
+            let lookups = Lookups { namespace, classes: &self.classes, pods: &self.pods, claims: &lister };
+            let items = objects.iter().map(|object| (object, item(lister.resource(), object)));
+            for (object, item) in items.filter(|(_, item)| scopes.matches(item)) {
                 // A pod that is stuck terminating stops counting without any event.
                 let left = item.released_at().and_then(|time| u64::try_from(time.saturating_sub(now)).ok());
                 resync = left.map_or(resync, |seconds| resync.min(Duration::from_secs(seconds + 1)));
-                for (name, amount) in item.usage(now) {
+                let mut usage = item.usage(now);
+                if is_claims && let Ok(claim) = object.project::<Value>() {
+                    quota::count_extended_resources(&claim, &mut usage, &lookups, now);
+                }
+                for (name, amount) in usage {
                     if let Some(sum) = used.get_mut(&name) {
                         *sum = sum.saturating_add(amount);
                     }
@@ -190,6 +203,7 @@ impl Controller for ResourceQuotaController {
         for lister in &self.monitored {
             watches.push(lister.watch(|event| self.keys_for_object(lister.resource(), event)));
         }
+        watches.push(self.classes.watch(|_| self.quotas_in("")));
         watches.push(self.crds.watch(|_| {
             self.counted.clear();
             self.quotas_in("")

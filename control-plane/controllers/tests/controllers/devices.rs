@@ -52,10 +52,17 @@ async fn pending(cluster: &Cluster, name: &str, cause: &str) {
 #[tokio::test]
 async fn a_device_passes_from_a_template_to_an_extended_resource_until_it_is_tainted() {
     let cluster = start(json!({ "name": "a" })).await;
+    cluster.create("", "resourcequotas", named(json!({ "hard": { "requests.example.com/gpu": "2" } }))).await;
+    let used = async |count: &str| {
+        let is_used = |quota: &Value| quota["status"]["used"]["requests.example.com/gpu"] == count;
+        cluster.until(("", "resourcequotas", "gpu"), is_used).await;
+    };
+    used("0").await;
     create_pod(&cluster, "first", "resourceClaimTemplateName").await;
     cluster.until_event("first", "FailedResourceClaimCreation").await;
     cluster.create(GROUP, "resourceclaimtemplates", named(json!({ "spec": claim() }))).await;
     bound(&cluster, "first").await;
+    used("1").await;
 
     let mut second = pod("second", "x", "i");
     second["spec"]["containers"][0]["resources"] = json!({ "limits": { "example.com/gpu": "1" } });
@@ -65,6 +72,8 @@ async fn a_device_passes_from_a_template_to_an_extended_resource_until_it_is_tai
     bound(&cluster, "second").await;
     let is_seconds = |claim: &Value| claim["status"]["reservedFor"][0]["name"] == "second";
     cluster.until_all(GROUP, "resourceclaims", |all| all.len() == 1 && is_seconds(&all[0])).await;
+    // The pod and the claim that stands for its request count once.
+    used("1").await;
 
     let taint = |slice: &mut Value| {
         slice["spec"]["devices"][0]["taints"] = json!([{ "key": "hot", "effect": "NoExecute" }])

@@ -6,6 +6,7 @@
 //!
 //! Upstream: `pkg/quota/v1/evaluator/core` and `k8s.io/apiserver/pkg/quota/v1`.
 
+mod extended_resources;
 mod persistent_volume_claims;
 mod pods;
 mod resource_claims;
@@ -19,6 +20,7 @@ use serde_json::Value;
 use skiff_apimachinery::quantity::Quantity as Parsed;
 use skiff_kube::{Quantity, ResourceList};
 
+pub use self::extended_resources::{ClaimLookups, count_extended_resources};
 pub use self::persistent_volume_claims::STORAGE_CLASS_ANNOTATION;
 pub use self::scope::{ScopeRequirement, Scopes};
 

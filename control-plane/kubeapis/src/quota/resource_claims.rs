@@ -10,6 +10,10 @@ use super::{ONE, Usage};
 
 /// What a request for all devices of a class counts as: the most that a claim can be allocated.
 const ALL_DEVICES: i128 = 32;
+/// After a class's name, it counts the devices of that class.
+pub(super) const DEVICES_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
+/// Before a class's name, it counts the extended resource that each class has.
+pub(super) const IMPLICIT_PREFIX: &str = "requests.deviceclass.resource.kubernetes.io/";
 
 #[derive(Deserialize)]
 pub(super) struct ResourceClaim {
@@ -59,10 +63,7 @@ impl ResourceClaim {
                 *known = count.max(*known);
             }
             for (class, count) in largest {
-                for name in [
-                    format!("{class}.deviceclass.resource.k8s.io/devices"),
-                    format!("requests.deviceclass.resource.kubernetes.io/{class}"),
-                ] {
+                for name in [format!("{class}{DEVICES_SUFFIX}"), format!("{IMPLICIT_PREFIX}{class}")] {
                     let sum = usage.entry(name).or_default();
                     *sum = sum.saturating_add(count * ONE);
                 }

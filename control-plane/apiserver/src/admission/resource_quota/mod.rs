@@ -4,6 +4,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/resourcequota`.
 
+mod devices;
 mod limited;
 
 use std::collections::HashMap;
@@ -13,8 +14,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
+use skiff_kubeapis::quota::count_extended_resources;
 use tokio::sync::OwnedMutexGuard;
 
+use self::devices::Lookups;
 pub(super) use self::limited::ResourceQuotaConfig;
 use super::attributes::{forbidden, items};
 use super::{AdmissionPlugin, Attributes, Operation};
@@ -31,6 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Keeps namespaces within their quotas.
 pub struct ResourceQuota {
     quotas: Arc<Resource>,
+    /// DeviceClasses and pods, if both are served.
+    devices: Option<(Arc<Resource>, Arc<Resource>)>,
     config: ResourceQuotaConfig,
     /// Serializes a namespace's requests, so that they do not conflict on its quotas until retries run out.
     turns: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
@@ -49,7 +54,9 @@ impl ResourceQuota {
     /// The registry has no ResourceQuotas.
     pub fn new(registry: &Registry) -> Result<ResourceQuota> {
         let quotas = registry.get("", "v1", "resourcequotas").cloned().ok_or_else(Error::unknown_resource)?;
-        Ok(ResourceQuota { quotas, config: ResourceQuotaConfig::default(), turns: Mutex::default() })
+        let classes = registry.get("resource.k8s.io", "v1", "deviceclasses").cloned();
+        let devices = classes.zip(registry.get("", "v1", "pods").cloned());
+        Ok(ResourceQuota { quotas, devices, config: ResourceQuotaConfig::default(), turns: Mutex::default() })
     }
 
     /// With resources that need a quota.
@@ -69,10 +76,22 @@ impl ResourceQuota {
         turn.map_err(|_| Error::internal("resource quota evaluation timed out"))
     }
 
-    /// What a write adds to each quota, or why none can be charged for it.
-    fn charges(&self, attributes: Attributes<'_>, object: &Value, quotas: &[Value]) -> Result<Vec<Charge>> {
+    /// What a write adds to each quota, or why none can be charged for it. `lookups` is for a ResourceClaim.
+    fn charges(
+        &self,
+        attributes: Attributes<'_>,
+        object: &Value,
+        quotas: &[Value],
+        lookups: Option<&Lookups>,
+    ) -> Result<Vec<Charge>> {
         let (target, resource) = (attributes.target, &attributes.target.resource);
-        let usage = quota::checked_usage(resource, object)?;
+        let complete = |value: &Value, mut usage: Usage| {
+            if let Some(lookups) = lookups {
+                count_extended_resources(value, &mut usage, lookups, object::now());
+            }
+            usage
+        };
+        let usage = complete(object, quota::checked_usage(resource, object)?);
         let negative: Vec<&str> =
             usage.iter().filter(|(_, amount)| **amount < 0).map(|(name, _)| name.as_str()).collect();
         if !negative.is_empty() {
@@ -82,7 +101,9 @@ impl ResourceQuota {
             ));
         }
         let mut growth = usage.clone();
-        for (name, before) in attributes.old.map(|old| quota::of(resource, old)).unwrap_or_default() {
+        for (name, before) in
+            attributes.old.map(|old| complete(old, quota::of(resource, old))).unwrap_or_default()
+        {
             growth.entry(name).and_modify(|amount| *amount = amount.saturating_sub(before));
         }
         let mut charges = Vec::new();
@@ -205,7 +226,11 @@ impl AdmissionPlugin for ResourceQuota {
         if quotas.is_empty() && self.config.is_empty() {
             return Ok(());
         }
-        let charges = self.charges(attributes, object, &quotas)?;
+        let lookups = match self.devices.as_ref().filter(|_| target.resource.builtin() == "ResourceClaim") {
+            Some((classes, pods)) => Some(Lookups::new(listers, target, classes, pods).await?),
+            None => None,
+        };
+        let charges = self.charges(attributes, object, &quotas, lookups.as_ref())?;
         if charges.is_empty() {
             return Ok(());
         }
