@@ -127,6 +127,9 @@ fn the_summary_shows_what_a_pod_uses() {
 fn metrics_show_what_a_pod_uses() {
     let ns = scenario("metrics");
     ns.run_pod("busy", BUSY);
+    ns.create_pod("exits", "{restartPolicy: Never, containers: [{command: [sh, -c, 'exit 77']}]}");
+    ns.create_pod("unstartable", "{hostUsers: false, restartPolicy: Never, containers: [{command: [none]}]}");
+    let exit = ["container_type=\"container\"", "exit_code=\"77\"", "reason=\"Error\""];
     let namespace = format!("namespace=\"{}\"", ns.name);
     let of_container = [&namespace, "pod=\"busy\"", "container=\"main\""];
     let memory = f64::from(8 << 20);
@@ -138,6 +141,9 @@ fn metrics_show_what_a_pod_uses() {
         ("/metrics/cadvisor", "container_memory_working_set_bytes", &of_container, memory),
         ("/metrics/probes", "prober_probe_total", &of_container, 1.0),
         ("/metrics", "kubelet_running_pods", &[], 1.0),
+        ("/metrics", "kubelet_terminated_containers_total", &exit, 1.0),
+        ("/metrics", "kubelet_started_user_namespaced_pods_total", &[], 1.0),
+        ("/metrics", "kubelet_started_user_namespaced_pods_errors_total", &[], 1.0),
     ] {
         eventually(&format!("{path} has {name} of at least {least}"), || {
             let page = node_proxy(&ns, path)?;

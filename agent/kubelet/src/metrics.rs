@@ -18,8 +18,11 @@ pub(crate) struct Metrics {
     running_containers: IntGaugeVec,
     pub(crate) started_pods: IntCounter,
     pub(crate) started_pods_errors: IntCounter,
+    pub(crate) started_user_namespaces: IntCounter,
+    pub(crate) started_user_namespaces_errors: IntCounter,
     pub(crate) started_containers: IntCounterVec,
     pub(crate) started_containers_errors: IntCounterVec,
+    pub(crate) terminated_containers: IntCounterVec,
     pub(crate) hook_fallbacks: IntCounter,
     pub(crate) evictions: IntCounterVec,
     pub(crate) pod_start_duration: Histogram,
@@ -77,6 +80,14 @@ impl Metrics {
                 "kubelet_started_pods_errors_total",
                 "Sandboxes that failed to start.",
             ),
+            started_user_namespaces: counter(
+                "kubelet_started_user_namespaced_pods_total",
+                "Sandboxes that were started in a user namespace.",
+            ),
+            started_user_namespaces_errors: counter(
+                "kubelet_started_user_namespaced_pods_errors_total",
+                "Those of them that failed to start, or whose first containers did.",
+            ),
             started_containers: counters(
                 "kubelet_started_containers_total",
                 "Containers that were started.",
@@ -86,6 +97,11 @@ impl Metrics {
                 "kubelet_started_containers_errors_total",
                 "Containers that failed to start.",
                 &["container_type", "code"],
+            ),
+            terminated_containers: counters(
+                "kubelet_terminated_containers_total",
+                "Containers that have exited.",
+                &["container_type", "exit_code", "reason"],
             ),
             hook_fallbacks: counter(
                 "kubelet_lifecycle_handler_http_fallbacks_total",

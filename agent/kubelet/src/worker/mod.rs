@@ -99,6 +99,8 @@ struct Worker {
     /// The runtime handler, once it is known.
     handler: Option<String>,
     sandbox_pace: RetryBackoff,
+    /// Its sandbox has a user namespace in which no container has been tried yet.
+    has_new_user_namespace: bool,
     /// How many sandboxes had an address of a former podCIDR.
     stale_sandboxes: u8,
     admission: network::Admission,
@@ -156,6 +158,7 @@ impl Worker {
             is_torn_down: false,
             handler: None,
             sandbox_pace: RetryBackoff::default(),
+            has_new_user_namespace: false,
             stale_sandboxes: 0,
             admission: network::Admission::default(),
             resize: resize::Resize::default(),
@@ -285,7 +288,12 @@ impl Worker {
             return !self.view.is_running() && self.create_sandbox(pod).await;
         }
         let resized = self.resize_containers(pod, members).await;
-        self.start_containers(pod, members).await || resized
+        let created = self.start_containers(pod, members).await;
+        let is_blocked = self.starts.values().any(|starts| starts.waiting.is_some());
+        if created || is_blocked {
+            self.count_user_namespace(is_blocked);
+        }
+        created || resized
     }
 
     fn enforce_deadline(&mut self, pod: &Pod) {

@@ -113,6 +113,10 @@ impl Worker {
         }
         let attempt = self.view.sandboxes.first().map_or(0, |sandbox| sandbox.attempt.saturating_add(1));
         context.metrics.started_pods.inc();
+        self.has_new_user_namespace = skiff_kube::pod::spec(pod).host_users == Some(false);
+        if self.has_new_user_namespace {
+            context.metrics.started_user_namespaces.inc();
+        }
         let created = async {
             let (config, handler) = self.sandbox_config(pod, attempt).await?;
             let logs = config.log_directory.clone();
@@ -127,6 +131,7 @@ impl Worker {
             Ok(_) => self.sandbox_pace = RetryBackoff::default(),
             Err(error) => {
                 context.metrics.started_pods_errors.inc();
+                self.count_user_namespace(true);
                 context.recorder.warning(
                     &reference,
                     "FailedCreatePodSandBox",
@@ -136,6 +141,14 @@ impl Worker {
             }
         }
         true
+    }
+
+    /// Records how a new sandbox has fared. A user namespace that does not work often shows only with the first
+    /// container.
+    pub(super) fn count_user_namespace(&mut self, has_failed: bool) {
+        if std::mem::take(&mut self.has_new_user_namespace) && has_failed {
+            self.context.metrics.started_user_namespaces_errors.inc();
+        }
     }
 
     /// Stops all sandboxes but the newest `keep`, which releases their addresses.

@@ -315,7 +315,8 @@ impl Worker {
     }
 }
 
-fn container_type(member: &PodContainer<'_>) -> &'static str {
+/// The label of a container in metrics.
+pub(super) fn container_type(member: &PodContainer<'_>) -> &'static str {
     match member.role {
         Role::Init | Role::Sidecar => "init_container",
         Role::Regular => "container",

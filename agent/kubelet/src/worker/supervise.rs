@@ -10,6 +10,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::{Object, jiff};
 
 use super::plan::restarts_on_failure;
+use super::start::container_type;
 use super::view::{ContainerRecord, Stop};
 use super::{Waiting, Worker};
 use crate::job::blocking;
@@ -41,6 +42,9 @@ impl Worker {
             let Some(member) = members.iter().find(|member| member.name() == run.name()) else { continue };
             if run.has_exited() && run.message.is_none() {
                 run.message = Some(self.termination_message(member, run, members.len()).await);
+                let code = run.status.exit_code.to_string();
+                let labels = [container_type(member), code.as_str(), run.status.reason.as_str()];
+                self.context.metrics.terminated_containers.with_label_values(&labels).inc();
             }
             if run.is_running() && !run.starting {
                 run.resources.get_or_insert_with(|| member.spec.resources.clone().unwrap_or_default());
