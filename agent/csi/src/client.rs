@@ -3,14 +3,14 @@
 //! Each call has a connection of its own, so a driver may restart at any time.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use skiff_cri::channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::pb::node_client::NodeClient;
 use crate::pb::registration_client::RegistrationClient;
-use crate::{Error, pb};
+use crate::{Error, metrics, pb};
 
 /// The deadline of a call to a driver: upstream's `csiTimeout`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,9 +45,13 @@ macro_rules! call {
         let mut client = $client::new(channel(&$self.socket));
         $self.finish($name, $timeout, $secrets, Box::pin(client.$method(request))).await
     }};
-    ($self:ident, $method:ident, $name:literal, $message:expr, $secrets:expr) => {
-        call!($self, NodeClient.$method, $name, $message, TIMEOUT, $secrets)
-    };
+    ($self:ident, $method:ident, $name:literal, $message:expr, $secrets:expr) => {{
+        let began = Instant::now();
+        let result = call!($self, NodeClient.$method, $name, $message, TIMEOUT, $secrets);
+        let code = result.as_ref().err().and_then(Error::code).unwrap_or(Code::Ok);
+        metrics::observe(&$self.name, $name, code, began.elapsed());
+        result
+    }};
 }
 
 /// A driver's message without the secrets that it was sent, which some drivers quote with their command line.

@@ -11,6 +11,7 @@ mod error;
 mod events;
 mod expander;
 mod layout;
+mod metrics;
 mod mount;
 mod mount_table;
 mod node_info;

@@ -9,7 +9,7 @@ use prometheus::{
 use crate::state::Pods;
 
 /// The kubelet's share of the process's registry: what the CRI client, the cgroups and the volumes record.
-const SHARED_PREFIXES: [&str; 3] = ["kubelet_", "storage_operation_", "volume_manager_"];
+const SHARED_PREFIXES: [&str; 4] = ["csi_", "kubelet_", "storage_operation_", "volume_manager_"];
 
 pub(crate) struct Metrics {
     registry: Registry,

@@ -61,6 +61,14 @@ fn only_a_call_that_may_have_taken_effect_is_undone() {
         let event = ns.wait_event(name, "FailedMount", &cause);
         assert!(text(&event["message"]).ends_with(r#"{"password": "***"}"#), "{event}");
     }
+    let page = ns.api.raw(&format!("{}/proxy/metrics", ns.node.path())).unwrap();
+    for (code, call) in [("OK", "NodeGetInfo"), ("InvalidArgument", "NodeStageVolume")] {
+        let series = format!(
+            r#"csi_operations_seconds_count{{driver_name="{}",grpc_status_code="{code}",method_name="/csi.v1.Node/{call}""#,
+            ns.name
+        );
+        assert!(page.contains(&series), "{series}");
+    }
     ns.delete_pod("refused");
     assert!(storage.driver.calls().iter().all(|call| call.method == Stage));
 
