@@ -178,7 +178,7 @@ impl Encoder {
         let mut table = json!({ "kind": "Table", "apiVersion": version, "metadata": meta });
         let definitions = shown.iter().map(Column::definition);
         let definitions = definitions.chain(own.iter().map(|column| column.definition()));
-        table["columnDefinitions"] = definitions.filter(|_| with_definitions).collect();
+        table["columnDefinitions"] = if with_definitions { definitions.collect() } else { Value::Null };
         table["rows"] = objects.iter().map(|object| self.row(version, object)).collect();
         table
     }

@@ -104,6 +104,20 @@ async fn cells_are_upstreams() {
 }
 
 #[tokio::test]
+async fn only_the_first_table_of_a_watch_defines_columns() {
+    let server = Server::start().await;
+    for name in ["a", "b"] {
+        server.config_map(name, json!({})).await;
+    }
+    let events = table(&server, "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=1").await;
+    let events: Vec<Value> =
+        events.as_str().unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(text(&events[0], "/object/columnDefinitions/0/name"), "Name");
+    assert_eq!(events[1]["object"].get("columnDefinitions"), Some(&Value::Null));
+    assert_eq!(text(&events[1], "/object/rows/0/cells/0"), "b");
+}
+
+#[tokio::test]
 async fn a_custom_column_shows_the_first_value_of_its_type() {
     let server = Server::start().await;
     server.run();
