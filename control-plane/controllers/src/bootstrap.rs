@@ -76,8 +76,8 @@ impl BootstrapSigner {
         let (secrets, now) = (self.secrets.list(bootstrap_token::NAMESPACE), now_seconds());
         // The token cleaner logs a Secret that cannot be decoded.
         let secrets = secrets.iter().filter(|secret| is_token(&self.secrets, secret));
-        let tokens = secrets.filter_map(|secret| BootstrapToken::from_secret(&secret.decode().ok()?));
-        tokens.filter(|token| token.usage_signing && !token.is_expired(now)).collect()
+        let tokens = secrets.filter_map(|secret| BootstrapToken::for_signing(&secret.decode().ok()?));
+        tokens.filter(|token| !token.is_expired(now)).collect()
     }
 }
 

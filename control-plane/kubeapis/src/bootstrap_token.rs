@@ -16,6 +16,8 @@ pub const NAMESPACE: &str = "kube-system";
 /// The type of their Secrets.
 pub const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 const DEFAULT_GROUP: &str = "system:bootstrappers";
+const ID_LENGTH: usize = 6;
+const SECRET_LENGTH: usize = 16;
 
 /// A valid token. It has no `Debug`, so that its secret cannot be logged.
 pub struct BootstrapToken {
@@ -33,10 +35,13 @@ pub struct BootstrapToken {
 
 /// The ID and the secret of a token: six characters, a dot, and sixteen.
 pub fn parse(token: &str) -> Option<(&str, &str)> {
-    let is_valid = |part: &str, len| {
-        part.len() == len && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
-    };
-    token.split_once('.').filter(|(id, secret)| is_valid(id, 6) && is_valid(secret, 16))
+    token
+        .split_once('.')
+        .filter(|(id, secret)| is_valid_part(id, ID_LENGTH) && is_valid_part(secret, SECRET_LENGTH))
+}
+
+fn is_valid_part(part: &str, length: usize) -> bool {
+    part.len() == length && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
 }
 
 /// The name of a token's Secret.
@@ -80,6 +85,22 @@ impl BootstrapToken {
             usage_authentication: data(secret, "usage-bootstrap-authentication") == "true",
             usage_signing: data(secret, "usage-bootstrap-signing") == "true",
             groups,
+        })
+    }
+
+    /// The token in a Secret that is for signing. Its secret may be of any form, so it authenticates nobody.
+    pub fn for_signing(secret: &Secret) -> Option<BootstrapToken> {
+        let (id, token_secret) = (data(secret, "token-id"), data(secret, "token-secret"));
+        let is_named =
+            is_token_secret(secret) && is_valid_part(id, ID_LENGTH) && secret.name() == secret_name(id);
+        let signs = !token_secret.is_empty() && data(secret, "usage-bootstrap-signing") == "true";
+        (is_named && signs).then(|| BootstrapToken {
+            id: id.to_owned(),
+            secret: token_secret.to_owned(),
+            expiration: expiration(secret),
+            usage_authentication: false,
+            usage_signing: true,
+            groups: Vec::new(),
         })
     }
 
@@ -149,6 +170,17 @@ mod tests {
             user(&[("token-id", "abcdeg")], right),
         ];
         assert!(refused.iter().all(Option::is_none), "{refused:?}");
+    }
+
+    #[test]
+    fn a_secret_of_any_form_signs_but_does_not_authenticate() {
+        let odd = secret(&[("usage-bootstrap-signing", "true"), ("token-secret", "Odd")]);
+        assert!(BootstrapToken::from_secret(&odd).is_none());
+        assert_eq!(BootstrapToken::for_signing(&odd).unwrap().authenticate("Odd", 0), None);
+        for wrong in [("token-secret", ""), ("token-id", "abcdeg"), ("usage-bootstrap-signing", "false")] {
+            let unfit = secret(&[("usage-bootstrap-signing", "true"), wrong]);
+            assert!(BootstrapToken::for_signing(&unfit).is_none(), "{wrong:?}");
+        }
     }
 
     #[test]

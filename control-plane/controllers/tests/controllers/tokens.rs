@@ -31,7 +31,7 @@ async fn tokens_sign_what_is_told_of_the_cluster_and_go_when_they_end() {
     create(&told, text).await;
     let [first, second] =
         ["aaaaaa", "bbbbbb"].map(|id| place("secrets", "kube-system", &format!("bootstrap-token-{id}")));
-    create(&first, token("aaaaaa", &[])).await;
+    create(&first, token("aaaaaa", &[("token-secret", "OfAnyForm")])).await;
     create(&second, token("bbbbbb", &[("expiration", "2999-01-01T00:00:00Z")])).await;
     let signed = |ids: &'static [&str]| {
         move |map: Option<&Value>| {
