@@ -20,6 +20,8 @@ use crate::service::{self, Environment, Plan};
 use crate::sockets::Sockets;
 
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// Marks a slice that is for DNS alone.
+const HEADLESS: &str = "service.kubernetes.io/headless";
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Where the overlay's packets to a Node go.
 const OVERLAY_ADDRESSES: [&str; 2] =
@@ -65,8 +67,10 @@ fn has_port(spec: &ServiceSpec, ports: &BTreeSet<u16>) -> bool {
     numbers.any(|number| u16::try_from(number).is_ok_and(|number| ports.contains(&number)))
 }
 
+/// The Service whose traffic goes to a slice's endpoints.
 fn owner(slice: &EndpointSlice) -> Option<ObjectKey> {
-    Some(ObjectKey::new(slice.namespace(), slice.label(SERVICE_NAME)?))
+    let name = slice.label(SERVICE_NAME).filter(|_| slice.label(HEADLESS).is_none())?;
+    Some(ObjectKey::new(slice.namespace(), name))
 }
 
 impl Cache {

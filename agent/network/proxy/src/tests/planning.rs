@@ -77,6 +77,16 @@ fn ports_are_matched_by_name_in_each_slice() {
 }
 
 #[test]
+fn a_slice_that_gets_the_headless_label_is_no_longer_served() {
+    let [before, _] = ready("web", &[2]);
+    let mut after = before.clone();
+    after["metadata"]["labels"]["service.kubernetes.io/headless"] = "".into();
+    let plan = plan([service("web", 1, json!({})), before, after]);
+    let counts: Vec<_> = plan.routes.values().map(|route| route.backends.cluster.len()).collect();
+    assert_eq!(counts, [0, 0]);
+}
+
+#[test]
 fn headless_and_external_name_services_and_those_of_other_proxies_are_skipped() {
     let mut foreign = service("web", 1, json!({}));
     foreign["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "other"});
