@@ -83,6 +83,9 @@ fn inherited_labels(service: &Service) -> Labels {
     let mut labels = service.metadata.labels.clone().unwrap_or_default();
     if service.spec.as_ref().and_then(|spec| spec.cluster_ip.as_deref()) == Some("None") {
         labels.insert(LABEL_HEADLESS.to_owned(), String::new());
+    } else {
+        // It would keep the proxies from the endpoints.
+        labels.remove(LABEL_HEADLESS);
     }
     labels
 }
@@ -235,5 +238,22 @@ impl Controller for EndpointSliceController {
             }
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_headless_label_follows_the_cluster_ip_and_not_the_services_label() {
+        for (cluster_ip, expected) in [("None", true), ("10.43.0.1", false)] {
+            let metadata = json!({"labels": {LABEL_HEADLESS: ""}});
+            let service = json!({"metadata": metadata, "spec": {"clusterIP": cluster_ip}});
+            let service = Service::decode(service.to_string().as_bytes()).unwrap();
+            assert_eq!(inherited_labels(&service).contains_key(LABEL_HEADLESS), expected);
+        }
     }
 }
