@@ -2,21 +2,16 @@
 //! `pkg/volume/csi/expander.go`.
 
 use skiff_kube::core::PersistentVolumeClaimStatus as Status;
-use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition};
+use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim};
 use skiff_kube::{Api, Object, Patch, storage};
 use tonic::Code;
 
 use crate::events::Events;
 use crate::mount::{Shared, Volume};
+use crate::resize_status::{is_pending, mark_failed, mark_finished, mark_in_progress};
 use crate::spec::{Spec, secrets};
 use crate::{Context, Error, pb, request};
 
-const STORAGE: &str = "storage";
-const IN_PROGRESS: &str = "NodeResizeInProgress";
-const FILE_SYSTEM_RESIZE_PENDING: &str = "FileSystemResizePending";
-const NODE_RESIZE_ERROR: &str = "NodeResizeError";
-const RESIZE_CONDITIONS: [&str; 4] =
-    ["Resizing", "ControllerResizeError", FILE_SYSTEM_RESIZE_PENDING, NODE_RESIZE_ERROR];
 /// On a claim: the driver's controller has done all there is to do.
 const NOT_REQUIRED: &str = "volume.kubernetes.io/node-expansion-not-required";
 
@@ -25,54 +20,6 @@ pub(crate) struct Expansion<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) spec: &'a Spec,
     pub(crate) volume: &'a Volume,
-}
-
-/// Whether the resizer has handed the claim over to the node. Older ones set the condition alone.
-fn is_pending(status: &Status) -> bool {
-    match status.allocated_resource_statuses.as_ref().and_then(|statuses| statuses.get(STORAGE)) {
-        Some(state) => state == "NodeResizePending" || state == IN_PROGRESS,
-        None => {
-            status.conditions.iter().flatten().any(|condition| condition.type_ == FILE_SYSTEM_RESIZE_PENDING)
-        }
-    }
-}
-
-fn set_state(status: &mut Status, state: &str) {
-    if let Some(current) =
-        status.allocated_resource_statuses.as_mut().and_then(|statuses| statuses.get_mut(STORAGE))
-    {
-        state.clone_into(current);
-    }
-}
-
-fn mark_failed(status: &mut Status, error: &Error) {
-    if matches!(error.code(), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)) {
-        set_state(status, "NodeResizeInfeasible");
-    }
-    let conditions = status.conditions.get_or_insert_default();
-    let earlier = conditions.extract_if(.., |condition| condition.type_ == NODE_RESIZE_ERROR).last();
-    conditions.push(PersistentVolumeClaimCondition {
-        type_: NODE_RESIZE_ERROR.to_owned(),
-        status: "True".to_owned(),
-        last_transition_time: earlier
-            .and_then(|earlier| earlier.last_transition_time)
-            .or(Some(skiff_kube::now())),
-        message: Some(format!("failed to expand pvc with {error}")),
-        ..PersistentVolumeClaimCondition::default()
-    });
-}
-
-fn mark_finished(status: &mut Status, volume: &PersistentVolume) {
-    let size = volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()?.get_key_value(STORAGE));
-    status.capacity.get_or_insert_default().extend(size.map(|(key, size)| (key.clone(), size.clone())));
-    status.allocated_resource_statuses.take_if(|statuses| {
-        statuses.remove(STORAGE);
-        statuses.is_empty()
-    });
-    status.conditions.take_if(|conditions| {
-        conditions.retain(|condition| !RESIZE_CONDITIONS.contains(&condition.type_.as_str()));
-        conditions.is_empty()
-    });
 }
 
 impl Expansion<'_> {
@@ -128,11 +75,13 @@ impl Expansion<'_> {
             secrets: secrets(context, spec.expand_secret.as_ref()).await?,
         };
         if pending {
-            claim = self.patch(claim, |status| set_state(status, IN_PROGRESS)).await?;
+            claim = self.patch(claim, mark_in_progress).await?;
         }
         if let Err(error) = events.call("NodeExpandVolume", volume.driver.expand(call)).await {
             if pending && error.is_final() {
-                self.patch(claim, |status| mark_failed(status, &error)).await?;
+                let infeasible =
+                    matches!(error.code(), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound));
+                self.patch(claim, |status| mark_failed(status, &error, infeasible)).await?;
             }
             return Err(error);
         }

@@ -17,6 +17,7 @@ mod mount_table;
 mod node_info;
 mod operations;
 mod plugin_manager;
+pub mod resize_status;
 mod spec;
 mod state;
 mod tokens;

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_csi::resize_status::{is_pending, mark_failed, mark_finished, mark_in_progress};
 use skiff_kube::core::PersistentVolumeClaimStatus as Status;
-use skiff_kube::core::{LocalVolumeSource, ObjectReference};
-use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimCondition};
+use skiff_kube::core::{LocalVolumeSource, ObjectReference, PersistentVolume, PersistentVolumeClaim};
 use skiff_kube::{Api, Object, Patch, Task, storage};
-use skiff_volumes::{Mounter, VolumeError};
+use skiff_volumes::Mounter;
 use tokio::sync::watch;
 
 use super::Source;
@@ -20,11 +20,6 @@ use crate::context::Context;
 const INTERVAL: Duration = Duration::from_secs(60);
 /// It expands its volumes by itself, so their claims need no polling.
 const LOCAL_PATH: &str = "rancher.io/local-path";
-const STORAGE: &str = "storage";
-const IN_PROGRESS: &str = "NodeResizeInProgress";
-const NODE_RESIZE_ERROR: &str = "NodeResizeError";
-const RESIZE_CONDITIONS: [&str; 4] =
-    ["Resizing", "ControllerResizeError", "FileSystemResizePending", NODE_RESIZE_ERROR];
 
 struct Expander {
     context: Arc<Context>,
@@ -87,7 +82,7 @@ impl Expander {
         if let Err(error) = outcome {
             let message = format!("MountVolume.NodeExpandVolume failed for volume {name:?} : {error}");
             recorder.warning(&self.pod, "VolumeResizeFailed", message);
-            return self.patch(claim, |status| mark_failed(status, &error)).await.map(drop);
+            return self.patch(claim, |status| mark_failed(status, &error, false)).await.map(drop);
         }
         let node = &self.context.config.node_name;
         for object in [&self.pod, &claim.reference()] {
@@ -111,45 +106,9 @@ impl Expander {
 
 /// Whether a resizer has handed the claim over to the node; without one, whether the claim has less than `bytes`.
 fn is_due(status: &Status, bytes: i64) -> bool {
-    match status.allocated_resource_statuses.as_ref().and_then(|statuses| statuses.get(STORAGE)) {
-        Some(state) => state == "NodeResizePending" || state == IN_PROGRESS,
-        None => storage::storage_bytes(status.capacity.as_ref()) < bytes,
-    }
-}
-
-fn mark_in_progress(status: &mut Status) {
-    if let Some(state) =
-        status.allocated_resource_statuses.as_mut().and_then(|statuses| statuses.get_mut(STORAGE))
-    {
-        IN_PROGRESS.clone_into(state);
-    }
-}
-
-fn mark_failed(status: &mut Status, error: &VolumeError) {
-    let conditions = status.conditions.get_or_insert_default();
-    let earlier = conditions.extract_if(.., |condition| condition.type_ == NODE_RESIZE_ERROR).last();
-    conditions.push(PersistentVolumeClaimCondition {
-        type_: NODE_RESIZE_ERROR.to_owned(),
-        status: "True".to_owned(),
-        last_transition_time: earlier
-            .and_then(|earlier| earlier.last_transition_time)
-            .or(Some(skiff_kube::now())),
-        message: Some(format!("failed to expand pvc with {error}")),
-        ..PersistentVolumeClaimCondition::default()
-    });
-}
-
-fn mark_finished(status: &mut Status, volume: &PersistentVolume) {
-    let size = volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()?.get_key_value(STORAGE));
-    status.capacity.get_or_insert_default().extend(size.map(|(key, size)| (key.clone(), size.clone())));
-    status.allocated_resource_statuses.take_if(|statuses| {
-        statuses.remove(STORAGE);
-        statuses.is_empty()
-    });
-    status.conditions.take_if(|conditions| {
-        conditions.retain(|condition| !RESIZE_CONDITIONS.contains(&condition.type_.as_str()));
-        conditions.is_empty()
-    });
+    let has_resizer =
+        status.allocated_resource_statuses.as_ref().is_some_and(|statuses| !statuses.is_empty());
+    is_pending(status) || (!has_resizer && storage::storage_bytes(status.capacity.as_ref()) < bytes)
 }
 
 #[cfg(test)]
