@@ -320,13 +320,13 @@ fn check_name(target: &Target, new: &Value) -> Result<()> {
             format!("the name of the object ({name}) does not match the name on the URL ({})", target.name);
         return Err(Error::bad_request(message));
     }
-    check_namespace(&target.namespace, new)
+    check_namespace(target, new)
 }
 
-/// Checks the body's namespace against the URL.
-pub(crate) fn check_namespace(namespace: &str, new: &Value) -> Result<()> {
+/// Checks the body's namespace against the URL. That of a cluster-scoped object is ignored, and never stored.
+pub(crate) fn check_namespace(target: &Target, new: &Value) -> Result<()> {
     let said = object::text(new, "metadata.namespace");
-    if !said.is_empty() && said != namespace {
+    if target.resource.namespaced && !said.is_empty() && said != target.namespace {
         return Err(Error::bad_request(
             "the namespace of the provided object does not match the namespace sent on the request",
         ));

@@ -126,8 +126,13 @@ impl ApiServer {
         let content = negotiate::content_type(&asked.parts.headers).to_owned();
         let text = body::read(asked.body).await?;
         offload::reserve(body::weight(&content, &text).await?).await?;
-        let object = body::decode(ctx, &content, &text, &*target.schema()?)?;
-        check_namespace(&target.namespace, &object)?;
+        let mut object = body::decode(ctx, &content, &text, &*target.schema()?)?;
+        check_namespace(target, &object)?;
+        if !target.resource.namespaced
+            && let Some(metadata) = object.get_mut("metadata").and_then(|metadata| metadata.as_object_mut())
+        {
+            metadata.shift_remove("namespace");
+        }
         if target.part.is_some() || target.resource.storage.is_none() {
             let answer = self.create_non_persisted(target, ctx, object).await?;
             return Ok(respond(201, encoder.answer, encoder.object(&answer)?));

@@ -39,6 +39,18 @@ async fn an_object_has_an_identity_and_versions() {
 }
 
 #[tokio::test]
+async fn the_namespace_in_a_cluster_scoped_object_is_dropped() {
+    let server = Server::start().await;
+    let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+    let mut role = json!({"metadata": {"name": "a", "namespace": "default"}});
+    assert_eq!(server.post(roles, role.clone()).await.good()["metadata"].get("namespace"), None);
+    role["metadata"]["labels"] = json!({"k": "v"});
+    let changed = server.put(&format!("{roles}/a"), &role).await.good();
+    assert_eq!(changed["metadata"].get("namespace"), None);
+    assert_eq!(text(&changed, "/metadata/labels/k"), "v");
+}
+
+#[tokio::test]
 async fn refusals_say_what_clients_look_for() {
     let server = Server::start().await;
     server.config_map("a", json!({})).await;
