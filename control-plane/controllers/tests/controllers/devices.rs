@@ -60,6 +60,12 @@ async fn a_device_passes_from_a_template_to_an_extended_resource_until_it_is_tai
     used("0").await;
     create_pod(&cluster, "first", "resourceClaimTemplateName").await;
     cluster.until_event("first", "FailedResourceClaimCreation").await;
+    // Pods are tried in order, so the first would have been reported by now.
+    create_pod(&cluster, "later", "resourceClaimName").await;
+    pending(&cluster, "later", "could not find ResourceClaim").await;
+    cluster.delete(("", "pods", "later"), Propagation::Background).await;
+    let untried = cluster.until(("", "pods", "first"), |_| true).await;
+    assert!(untried["status"]["conditions"].is_null(), "{untried}");
     cluster.create(GROUP, "resourceclaimtemplates", named(json!({ "spec": claim() }))).await;
     bound(&cluster, "first").await;
     used("1").await;

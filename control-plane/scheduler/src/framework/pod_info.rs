@@ -330,6 +330,11 @@ impl PodInfo {
         self.scheduler_name.as_deref().unwrap_or(SCHEDULER_NAME)
     }
 
+    /// Whether a claim is yet to be created from its template. Upstream: the `PreEnqueue` of DynamicResources.
+    pub(crate) fn awaits_generated_claim(&self) -> bool {
+        self.exceeded.is_none() && self.resource_claims.contains(&ClaimName::Pending)
+    }
+
     pub(crate) fn may_need_devices(&self) -> bool {
         !self.resource_claims.is_empty() || !self.extended_requests.is_empty()
     }

@@ -221,7 +221,7 @@ impl Scheduler {
                     is_changed || !other.terms.affinity.is_empty() || !other.spread_constraints.is_empty()
                 });
             }
-        } else if pod.is_gated {
+        } else if pod.is_gated || pod.awaits_generated_claim() {
             self.queue.remove(&pod.uid);
         } else if !self.cache.has_pod(&pod.uid) && (!self.queue.contains(&pod.uid) || is_pod_updated(event)) {
             // The nomination of an earlier leader.
