@@ -22,6 +22,12 @@ pub(crate) struct Expansion<'a> {
     pub(crate) volume: &'a Volume,
 }
 
+/// Whether the claim asks for another size than the one that the resizer is carrying out.
+fn is_superseded(claim: &PersistentVolumeClaim) -> bool {
+    let allocated = claim.status.as_ref().and_then(|status| status.allocated_resources.as_ref());
+    allocated.is_some() && storage::storage_bytes(allocated) != storage::requested_bytes(claim)
+}
+
 impl Expansion<'_> {
     /// Says whether nothing is left to retry. `known_bytes` is the size that the volume has on this node.
     pub(crate) async fn reconcile(&self, known_bytes: &mut Option<i64>) -> bool {
@@ -79,8 +85,12 @@ impl Expansion<'_> {
         }
         if let Err(error) = events.call("NodeExpandVolume", volume.driver.expand(call)).await {
             if pending && error.is_final() {
-                let infeasible =
-                    matches!(error.code(), Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound));
+                // The resizer takes up a new request only once the node has given up on the earlier one.
+                let infeasible = is_superseded(&claim)
+                    || matches!(
+                        error.code(),
+                        Some(Code::InvalidArgument | Code::OutOfRange | Code::NotFound)
+                    );
                 self.patch(claim, |status| mark_failed(status, &error, infeasible)).await?;
             }
             return Err(error);

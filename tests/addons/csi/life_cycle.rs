@@ -162,6 +162,15 @@ fn a_volume_grows_under_its_pod_and_is_measured() {
     assert!(message.contains("OutOfRange") && !message.contains("for-expand"), "{message}");
     ns.wait_event("app", "VolumeResizeFailed", "NodeExpandVolume");
 
+    // After another refusal the node keeps trying, until the claim asks for another size.
+    storage.driver.heal();
+    storage.driver.inject(Expand, "data", Fault::Fail(Code::PermissionDenied));
+    storage.resize("data", "2Gi", "app");
+    let is_refused = |status: &Value| status["conditions"].to_string().contains("PermissionDenied");
+    assert!(!is_infeasible(&storage.wait_claim("data", "is refused", is_refused)["status"]));
+    ns.patch("persistentvolumeclaims/data", "spec: {resources: {requests: {storage: 32Mi}}}");
+    storage.wait_claim("data", "is handed back", is_infeasible);
+
     storage.driver.heal();
     storage.resize("data", "16Mi", "app");
     let claim = storage.wait_claim("data", "has grown", |status| status["capacity"]["storage"] == "16Mi");
