@@ -121,6 +121,10 @@ pub(super) async fn start(
         let (node, records) = (identity.node.clone(), supervisor.records.clone());
         ports.spawn(skiff_control_plane::vip::run(vip, node, records, supervisor.serving(), stop.clone()));
     }
+    // Whoever hears that the server is ready must find `/readyz` so.
+    if let Some(api) = &api {
+        api.wait_for_api_services().await;
+    }
     let join = describe::join_advice(config.datastore.as_ref(), &identity.supervisor);
     tracing::info!(
         url = %config.listen,

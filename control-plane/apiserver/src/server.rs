@@ -146,7 +146,7 @@ pub struct ApiServer {
     /// Whether `api_services` has the APIServices that were stored at the start.
     pub(crate) api_services_loaded: AtomicBool,
     /// Whether the local ones among those were updated, or that was tried. It waits for no aggregated API server.
-    pub(crate) api_services_registered: AtomicBool,
+    pub(crate) api_services_registered: watch::Sender<bool>,
     /// See [`ApiServer::terminate_watches_while`].
     pub(crate) datastore_lost: Mutex<watch::Receiver<bool>>,
 }
@@ -231,7 +231,7 @@ impl ApiServer {
             prepared: AtomicBool::new(false),
             crds_loaded: watch::Sender::new(false),
             api_services_loaded: AtomicBool::new(false),
-            api_services_registered: AtomicBool::new(false),
+            api_services_registered: watch::Sender::new(false),
             datastore_lost: Mutex::new(watch::channel(false).1),
         }))
     }
@@ -322,9 +322,18 @@ impl ApiServer {
 
     /// Waits until [`ApiServer::run`] serves the CRDs that were stored at the start, or until shutdown.
     pub async fn wait_for_crds(&self) {
-        let (mut loaded, mut stop) = (self.crds_loaded.subscribe(), self.stop.clone());
+        self.wait_for_step(&self.crds_loaded).await;
+    }
+
+    /// Waits until [`ApiServer::run`] has been through the local APIServices, as `/readyz` does, or until shutdown.
+    pub async fn wait_for_api_services(&self) {
+        self.wait_for_step(&self.api_services_registered).await;
+    }
+
+    async fn wait_for_step(&self, step: &watch::Sender<bool>) {
+        let (mut done, mut stop) = (step.subscribe(), self.stop.clone());
         tokio::select! {
-            _ = async { loaded.wait_for(|loaded| *loaded).await.is_ok() } => {}
+            _ = async { done.wait_for(|done| *done).await.is_ok() } => {}
             true = async { stop.wait_for(|stop| *stop).await.is_ok() } => {}
         }
     }

@@ -82,7 +82,7 @@ impl ApiServer {
             let (published, registered) = futures::join!(self.publish_authentication_config(), async {
                 let registered = self.register_local(&of, &all).await;
                 // Readiness does not wait for the ConfigMap, whose write a webhook may hold up.
-                self.api_services_registered.store(true, Ordering::Release);
+                self.api_services_registered.send_replace(true);
                 registered
             });
             let again = registered.and(published).err().map(|error| {

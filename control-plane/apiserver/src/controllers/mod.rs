@@ -42,7 +42,7 @@ impl ApiServer {
             }
             if self.has_none("apiregistration.k8s.io", "apiservices").await {
                 self.api_services_loaded.store(true, Ordering::Release);
-                self.api_services_registered.store(true, Ordering::Release);
+                self.api_services_registered.send_replace(true);
             }
             self.prepared.store(true, Ordering::Release);
             tracing::info!("the Kubernetes API is ready");

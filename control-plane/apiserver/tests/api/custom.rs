@@ -360,7 +360,8 @@ async fn a_starting_server_does_not_take_custom_resources_for_gone() {
 
     second.run();
     second.api.wait_for_crds().await;
-    while second.get(registration).await.code != 200 {}
+    second.api.wait_for_api_services().await;
+    assert_eq!(second.get(registration).await.code, 200);
     second.get("/readyz").await.good();
     second.get(&held).await.good();
     while second.get("/apis/example.org/v1").await.code != 404 {}
