@@ -182,9 +182,7 @@ impl ApiServer {
             },
             Check::Bootstrap if !self.is_prepared() => Err(Failure::NotFinished),
             Check::Crds if !*self.crds_loaded.borrow() => Err(Failure::NotFinished),
-            Check::ApiServices if !*self.api_services_registered.borrow() => {
-                Err(Failure::NotFinished)
-            }
+            Check::ApiServices if !*self.api_services_registered.borrow() => Err(Failure::NotFinished),
             Check::Log if self.log_blocked_for.is_some_and(|blocked_for| blocked_for() > LOG_TIMEOUT) => {
                 Err(Failure::LogBlocked)
             }
