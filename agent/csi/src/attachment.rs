@@ -19,7 +19,7 @@ use crate::spec::Map;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the attacher may report that the node is full before that is believed: drivers give the same code when
 /// their cloud throttles them.
-pub(crate) const LIMIT_PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const LIMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn missing(record: &Record) -> Error {
     let (driver, attachment) = (record.data.driver_name.clone(), record.data.attachment_id.clone());
@@ -82,9 +82,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_node_that_stays_full_has_reached_its_limit() {
-        let (full, due) = (Code::ResourceExhausted, Some(Instant::now() + LIMIT_PATIENCE));
+        let (full, due) = (Code::ResourceExhausted, Some(Instant::now() + LIMIT_TIMEOUT));
         assert!(matches!(refused_with(full, due).await, Error::NotAttached { .. }));
-        tokio::time::sleep(LIMIT_PATIENCE).await;
+        tokio::time::sleep(LIMIT_TIMEOUT).await;
         assert!(matches!(refused_with(full, due).await, Error::AttachLimit { .. }));
         assert!(matches!(refused_with(Code::Internal, due).await, Error::NotAttached { .. }));
         assert!(matches!(refused_with(full, None).await, Error::NotAttached { .. }));

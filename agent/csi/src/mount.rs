@@ -287,7 +287,7 @@ impl Reconciler {
         let get = request(format!("get VolumeAttachment {name}"), api.get(name));
         // Only a limit that can be corrected keeps the pod's successor from coming to this node as well.
         let period = volume.settings.node_allocatable_update_period_seconds;
-        let limit_is_final_at = period.map(|_| self.started + attachment::LIMIT_PATIENCE);
+        let limit_is_final_at = period.map(|_| self.started + attachment::LIMIT_TIMEOUT);
         let attached = tokio::select! {
             biased;
             () = self.attaching_is_turned_off() => Err(attachment::missing(record)),

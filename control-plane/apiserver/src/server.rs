@@ -95,7 +95,7 @@ pub struct Config {
     pub flags: Vec<(String, String)>,
     /// How long the content of a terminating namespace is left alone; by default not at all.
     pub namespace_grace_period: Duration,
-    /// Tells the health check `log` how long the current write to the log has taken.
+    /// Reports to the health check `log` how long the current write to the log has taken.
     pub log_blocked_for: Option<fn() -> Duration>,
 }
 

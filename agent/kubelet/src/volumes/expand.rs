@@ -33,7 +33,7 @@ struct Expander {
     _running: watch::Receiver<()>,
 }
 
-/// Looks after a writable local volume that is set up, until the task is dropped.
+/// Reconciles the size of a writable local volume that is set up, until the task is dropped.
 pub(super) fn start(operation: &Operation, volume: &PersistentVolume) -> Option<Task> {
     let Source::Claim { name, read_only: false, .. } = &operation.source else { return None };
     if volume.annotation(storage::PROVISIONED_BY) == Some(LOCAL_PATH) {

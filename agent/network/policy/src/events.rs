@@ -16,7 +16,7 @@ use crate::{Error, blocking};
 /// New events of one namespace in one reconciliation. The others follow later, and do not fill the node's queue.
 const MAX_BURST: usize = 10;
 /// How long the first lists of the informers and of the kubelet may take before that is a fault.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Events<'a> {
     recorder: &'a Recorder,
@@ -118,7 +118,7 @@ impl<'a> Events<'a> {
 /// What to say of rules that have not been current for some time; nothing while first lists are merely under way.
 fn fault(cause: &Error, lasted: Duration) -> Option<String> {
     let is_waiting = matches!(cause, Error::Api(skiff_kube::Error::NotSynced) | Error::NotRestored);
-    (!is_waiting || lasted >= PATIENCE).then(|| format!("cannot program NetworkPolicies: {cause}"))
+    (!is_waiting || lasted >= SYNC_TIMEOUT).then(|| format!("cannot program NetworkPolicies: {cause}"))
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
     fn waiting_for_first_lists_is_a_fault_only_if_it_lasts() {
         for waiting in [Error::Api(skiff_kube::Error::NotSynced), Error::NotRestored] {
             assert_eq!(fault(&waiting, Duration::from_secs(1)), None);
-            assert!(fault(&waiting, PATIENCE).is_some());
+            assert!(fault(&waiting, SYNC_TIMEOUT).is_some());
         }
         let refused = Error::Api(skiff_kube::Error::Transport("connection refused".to_owned()));
         assert!(fault(&refused, Duration::ZERO).unwrap().ends_with("connection refused"));
