@@ -1,27 +1,22 @@
 //! Hosts with `skiff server` on them.
+//!
+//! They are on the same [`Bridge`] as the hosts of `skiff_testbed`, but run no pods. So they need no init, cgroups or
+//! container runtime, and a server is the test's own child, whose exit code it reads.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::hosts::{Bridge, done};
+use skiff_test_support::wait::Poll;
 
-/// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// How often a condition is looked at.
-const POLL: Duration = Duration::from_millis(25);
+const POLL: Poll = Poll { timeout: Duration::from_secs(90), interval: Duration::from_millis(25) };
 
 /// Waits for a condition.
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match holds() {
-            Ok(()) => return,
-            Err(last) if Instant::now() >= deadline => panic!("{what}: {last}"),
-            Err(_) => std::thread::sleep(POLL),
-        }
-    }
+#[track_caller]
+pub(crate) fn eventually(what: &str, holds: impl FnMut() -> Result<(), String>) {
+    POLL.until(what, holds);
 }
 
 /// The bridge and its hosts.
@@ -144,12 +139,14 @@ impl Host {
 
     /// Waits until the server takes part.
     pub(crate) fn ready(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.log().contains("ready: other servers join") {
+        eventually(&format!("{} is ready", self.name), || {
+            let log = self.log();
+            if log.contains("ready: other servers join") {
+                return Ok(());
+            }
             self.pid();
-            assert!(Instant::now() < deadline, "{} is not ready:\n{}", self.name, self.log());
-            std::thread::sleep(POLL);
-        }
+            Err(log)
+        });
     }
 
     /// Sends the server a signal.
@@ -160,19 +157,12 @@ impl Host {
 
     /// Waits for the server's end; answers its exit code and what it said.
     pub(crate) fn ended(&mut self) -> (Option<i32>, String) {
-        let mut server = self.server.take().expect("it was started");
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = server.try_wait().expect("look at it") {
-                return (status.code(), self.log());
-            }
-            if Instant::now() >= deadline {
-                let _ = server.kill();
-                let _ = server.wait();
-                panic!("{} does not end:\n{}", self.name, self.log());
-            }
-            std::thread::sleep(POLL);
-        }
+        let status = POLL.until(&format!("{} has ended", self.name), || {
+            let server = self.server.as_mut().expect("it was started");
+            server.try_wait().expect("look at it").ok_or_else(|| self.log())
+        });
+        self.server = None;
+        (status.code(), self.log())
     }
 
     /// Ends the server as its administrator would.

@@ -15,6 +15,7 @@
 //! * [`load`] and [`history`]: clients that record what they were told, and the checks of it.
 //! * [`damage`]: files that are cut, or whose bits flip.
 //! * [`rng`]: the seeded generator behind every random choice.
+//! * [`wait`]: polling for a condition.
 //! * [`settings`]: how long a test runs, from the environment.
 //!
 //! The crate links nothing of the product: what it knows of it is a path to the binary.
@@ -46,6 +47,7 @@ pub mod scratch;
 pub mod settings;
 pub mod tools;
 pub mod verify;
+pub mod wait;
 
 /// Generated messages: `etcdserverpb`, `mvccpb`, `authpb`, `v3lockpb`, `v3electionpb`.
 #[allow(missing_docs, clippy::all, unreachable_pub)]

@@ -1,7 +1,9 @@
 //! Waiting for conditions.
 
 use std::fmt::{Debug, Display};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use skiff_test_support::wait::Poll;
 
 /// The longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(400);
@@ -15,17 +17,8 @@ pub(crate) fn timeout() -> Duration {
 
 /// Tries until an attempt succeeds; panics with the last error when the time is up.
 #[track_caller]
-pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + timeout();
-    let mut pause = Duration::from_millis(10);
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(last) if Instant::now() >= deadline => panic!("timed out waiting until {what}: {last}"),
-            Err(_) => std::thread::sleep(pause),
-        }
-        pause = (pause * 3 / 2).min(MAX_PAUSE);
-    }
+pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+    Poll { timeout: timeout(), interval: MAX_PAUSE }.until(what, attempt)
 }
 
 /// For [`eventually`]: an error that shows `state` unless the condition holds.

@@ -137,16 +137,10 @@ pub(crate) async fn set_ip(server: &Server, pod: &str, ip: &str) {
 }
 
 /// Asks again until a cache has caught up.
-pub(crate) async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let attempts = async {
-        loop {
-            match attempt().await {
-                Some(done) => return done,
-                None => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    };
-    tokio::time::timeout(LONG, attempts).await.expect("in time")
+pub(crate) async fn eventually<T>(attempt: impl AsyncFnMut() -> Option<T>) -> T {
+    skiff_test_support::wait::Poll { timeout: LONG, interval: Duration::from_millis(10) }
+        .until_some(attempt)
+        .await
 }
 
 fn kubelet(mut request: Request) -> Response {

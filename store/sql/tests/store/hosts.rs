@@ -31,16 +31,10 @@ async fn administer(server: &PostgresServer, sql: &str) {
 }
 
 /// Waits until a server answers, and what.
-async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let asking = async {
-        loop {
-            if let Some(answer) = ask().await {
-                return answer;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, asking).await.expect("an answer in time")
+async fn eventually<T>(ask: impl AsyncFnMut() -> Option<T>) -> T {
+    skiff_test_support::wait::Poll { timeout: DEADLINE, interval: Duration::from_millis(50) }
+        .until_some(ask)
+        .await
 }
 
 fn assert_gone_back(error: &Error) {
