@@ -408,6 +408,16 @@ fn class(error: &dyn DatabaseError) -> (DbErrorKind, Option<String>) {
     (kind_of(number, error.message()), Some(number.to_string()))
 }
 
+const ENOSPC: u32 = 28;
+const HA_ERR_LOCK_DEADLOCK: u32 = 149;
+
+/// The number of the system's or the storage engine's error, which the protocol carries only in the message.
+fn cause_number(message: &str) -> Option<u32> {
+    let mut markers = ["Got error ", "(OS errno ", "(errno: ", "(Errcode: "].into_iter();
+    let (_, rest) = markers.find_map(|marker| message.rsplit_once(marker))?;
+    rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}
+
 fn kind_of(number: u16, message: &str) -> DbErrorKind {
     match number {
         1062 | 1169 | 1586 => DbErrorKind::UniqueViolation,
@@ -415,7 +425,7 @@ fn kind_of(number: u16, message: &str) -> DbErrorKind {
         // group member), lock wait, and MariaDB's and MySQL's snapshot conflicts.
         1213 | 1205 | 1020 | 3101 | 3572 | 4085 => DbErrorKind::Retry,
         // A group that refuses a commit may say so by its engine's error, which is also a deadlock.
-        1180 if message.contains("error 149") => DbErrorKind::Retry,
+        1180 if cause_number(message) == Some(HA_ERR_LOCK_DEADLOCK) => DbErrorKind::Retry,
         // Of a savepoint: the transaction that had it was undone (see `CERTIFIED`).
         1305 if message.contains("SAVEPOINT") => DbErrorKind::Retry,
         // A member that leaves its group does not know what became of a commit.
@@ -424,8 +434,7 @@ fn kind_of(number: u16, message: &str) -> DbErrorKind {
         3796..=3799 => DbErrorKind::Unreachable,
         1290 | 1836 | 1792 | 3707 => DbErrorKind::ReadOnly,
         1021 | 1114 | 1041 | 1037 | 1038 => DbErrorKind::DiskFull,
-        // "Got error 28 from storage engine": no space left on the device.
-        1030 | 1026 | 3 | 14 if message.contains("28") => DbErrorKind::DiskFull,
+        1030 | 1026 | 3 | 14 if cause_number(message) == Some(ENOSPC) => DbErrorKind::DiskFull,
         // Shutting down, killed, gone.
         1053 | 1079 | 1080 | 1180 | 1317 | 1927 | 2006 | 2013 | 3169 | 4031 => DbErrorKind::ConnectionLost,
         1040 | 1042 | 1043 | 1047 | 1129 | 1130 | 1203 | 1226 => DbErrorKind::Unreachable,
@@ -438,6 +447,26 @@ fn kind_of(number: u16, message: &str) -> DbErrorKind {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_errno_28_is_a_full_disk() {
+        for (number, message) in [
+            (1030, "Got error 28 from storage engine"),
+            (1030, "Got error 28 \"No space left on device\" from storage engine InnoDB"),
+            (1026, "Error writing file 'binlog' (errno: 28 - No space left on device)"),
+            (3, "Error writing file '/tmp/MYfd=41' (OS errno 28 - No space left on device)"),
+            (14, "Can't change size of file (Errcode: 28)"),
+        ] {
+            assert_eq!(kind_of(number, message), DbErrorKind::DiskFull, "{message}");
+        }
+        for (number, message) in [
+            (1030, "Got error 128 from storage engine"),
+            (1026, "Error writing file 'binlog.000028' (errno: 5 - Input/output error)"),
+            (3, "Error writing file '/tmp/MYfd=28' (OS errno 5 - Input/output error)"),
+        ] {
+            assert_eq!(kind_of(number, message), DbErrorKind::Other, "{message}");
+        }
+    }
 
     #[test]
     fn a_commit_that_a_group_refuses_may_be_tried_again() {
