@@ -54,10 +54,13 @@ pub(super) fn start(operation: &Operation, volume: &PersistentVolume) -> Option<
 
 impl Expander {
     async fn run(self) {
+        let mut was_failing = false;
         loop {
-            if let Err(error) = self.reconcile().await {
-                tracing::debug!(volume = self.volume, %error, "cannot follow the size of a claim");
+            let outcome = self.reconcile().await;
+            if !was_failing && let Err(error) = &outcome {
+                tracing::warn!(volume = self.volume, %error, "cannot reconcile the size of a claim; retrying each minute");
             }
+            was_failing = outcome.is_err();
             tokio::time::sleep(INTERVAL).await;
         }
     }
