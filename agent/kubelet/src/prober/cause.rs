@@ -40,6 +40,14 @@ pub(super) fn dial(authority: &str, error: &io::Error) -> String {
     }
 }
 
+/// Whether the server answered the handshake with something other than TLS.
+pub(super) fn is_not_tls(error: &reqwest::Error) -> bool {
+    matches!(
+        https::root_cause(error).downcast_ref::<rustls::Error>(),
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType))
+    )
+}
+
 /// Of a request to `url`, or of reading its body.
 pub(super) fn request(url: &Url, error: &reqwest::Error) -> String {
     let authority =
@@ -56,12 +64,6 @@ pub(super) fn request(url: &Url, error: &reqwest::Error) -> String {
             kind if error.is_connect() && kind != ErrorKind::ConnectionReset => dial(&authority, system),
             _ => format!("read tcp {authority}: read: {}", errno(system)),
         };
-    }
-    if matches!(
-        cause.downcast_ref::<rustls::Error>(),
-        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType))
-    ) {
-        return NOT_TLS.to_owned();
     }
     // hyper and rustls tell these apart by their messages alone.
     match text.as_str() {

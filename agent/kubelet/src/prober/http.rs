@@ -39,6 +39,8 @@ pub(crate) enum HttpError {
     Invalid(&'static str),
     #[error("Get {url:?}: {cause}")]
     Failed { url: String, cause: String },
+    #[error("Get {url:?}: {}", cause::NOT_TLS)]
+    NotTls { url: String },
 }
 
 /// How a hook was delivered.
@@ -82,6 +84,13 @@ impl Request {
         for (name, default) in [(USER_AGENT, agent), (ACCEPT, "*/*"), (CONNECTION, "close")] {
             headers.entry(name).or_insert(HeaderValue::from_static(default));
         }
+        // An empty `User-Agent` is not sent, and an empty `Host` is the URL's. An empty `Accept` stays: for a missing one
+        // reqwest would send the `*/*` that the user has turned off.
+        for name in [USER_AGENT, HOST] {
+            if headers.get(&name).is_some_and(HeaderValue::is_empty) {
+                headers.remove(name);
+            }
+        }
         Ok(Request { authority, url, headers })
     }
 
@@ -95,7 +104,10 @@ impl Request {
         let mut url = Url::parse(&self.url).map_err(|_| HttpError::Invalid("URL"))?;
         for _ in 0..MAX_REDIRECTS {
             let sent = client.get(url.clone()).headers(self.headers.clone()).send().await;
-            let response = sent.map_err(|error| self.failed(cause::request(&url, &error)))?;
+            let response = sent.map_err(|error| match cause::is_not_tls(&error) {
+                true => HttpError::NotTls { url: self.url.clone() },
+                false => self.failed(cause::request(&url, &error)),
+            })?;
             let Some(location) = redirection(&response) else { return Ok(response) };
             let next = url.join(&location).map_err(|error| {
                 self.failed(format!("failed to parse Location header {location:?}: {error}"))
@@ -166,7 +178,7 @@ pub(super) async fn hook(target: &Target, action: &HTTPGetAction) -> Result<Deli
     let mut request = Request::new(target, action, is_tls(action), HOOK_AGENT)?;
     let (response, delivery) = match request.send().await {
         Ok(response) => (response, Delivery::AsWritten),
-        Err(error) if matches!(&error, HttpError::Failed { cause: why, .. } if why == cause::NOT_TLS) => {
+        Err(error @ HttpError::NotTls { .. }) => {
             let mut request = Request::new(target, action, false, HOOK_AGENT)?;
             request.headers.remove(AUTHORIZATION);
             let response = request.send().await.map_err(|_| error)?;
@@ -208,6 +220,9 @@ mod tests {
                     _ if head.contains("Authorization") => continue,
                     "/hang-up" => continue,
                     "/ok?a=b" if head.contains("User-Agent: kube-probe/1.36") => "200 OK".to_owned(),
+                    "/bare" if !head.contains("User-Agent") && head.contains("Host: 127.0.0.1:") => {
+                        "200 OK".to_owned()
+                    }
                     "/near" => "302 Found\r\nLocation: /broken".to_owned(),
                     "/far" => format!("302 Found\r\nLocation: http://localhost:{port}/broken"),
                     "/loop" => "302 Found\r\nLocation: /loop".to_owned(),
@@ -253,6 +268,13 @@ mod tests {
         assert!(matches!(outcome("/far").await, Outcome::Warning(_)));
         let other = HTTPGetAction { port: IntOrString::String("other".into()), ..get("HTTP", "/ok") };
         assert!(matches!(probe(&target, &other, LONG).await, Outcome::Unknown(_)));
+    }
+
+    #[tokio::test]
+    async fn an_empty_user_agent_is_omitted_and_an_empty_host_is_the_pods() {
+        let empty = ["User-Agent", "Host"].map(|name| HTTPHeader { name: name.into(), value: String::new() });
+        let action = HTTPGetAction { http_headers: Some(empty.into()), ..get("HTTP", "/bare") };
+        assert_eq!(probe(&target(serve().await), &action, LONG).await, Outcome::Success);
     }
 
     #[tokio::test]
