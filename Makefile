@@ -26,6 +26,9 @@ CROSS = $(filter-out $(HOST_ARCH),$(ARCH))
 # EXTRA_CFLAGS is for jemalloc, which ignores cargo's profile and takes -O3 -g3.
 WITH_ROCKSDB := EXTRA_CFLAGS="-O1 -g0" scripts/with-rocksdb.sh
 TESTBED = $(WITH_ROCKSDB) scripts/quick.sh testbed $(CARGO_FLAGS) && $(CARGO_TARGET_DIR)/quick/testbed
+# The benchmarks measure BINARY, or else build a release.
+BENCH_BUILD = $(if $(BINARY),deps,build)
+BENCH_BINARY = "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)"
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
@@ -68,7 +71,7 @@ release-test: test-build ## Installs the test build from the archive, a mirror a
 cross-test: quick runtime ## Runs the binary of `make release ARCH=armhf`, or BINARY, under qemu-user.
 	tests/packaging/emulated.sh $(ARCH) "$(or $(BINARY),$(SKIFF_BUILD_DIR)/$(ARCH)/static/skiff)" $(CARGO_TARGET_DIR)/quick/skiff
 
-upgrade-test: deps-test quick ## Upgrades three servers under writes, from the binary OLD or the commit FROM (703ce04).
+upgrade-test: deps-test quick ## Upgrades three servers under writes, from the archive or binary OLD, or the commit FROM (703ce04).
 	old=$(or $(OLD),$$(scripts/old-release.sh $(or $(FROM),703ce04))) && \
 		python3 -B tests/packaging/release.py $(CARGO_TARGET_DIR)/quick/skiff upgrade "$$old"
 
@@ -112,44 +115,44 @@ simulate: rocksdb ## Runs new seeds of simulated members for MINUTES (10).
 fuzz: ## Fuzzes the decoders; ARGS="yaml 60" picks a target and its CPU-seconds.
 	scripts/fuzz.sh $(ARGS)
 
-bench-node: build runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-node: $(BENCH_BUILD) runtime ## Measures the node; ARGS="--kubelet PATH" sets upstream's beside it.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
-bench-network: build runtime ## Measures the service proxy and DNS beside upstream's kube-proxy and CoreDNS.
+bench-network: $(BENCH_BUILD) runtime ## Measures the service proxy and DNS beside upstream's kube-proxy and CoreDNS.
 	sh tests/kubernetes.sh && sh tests/coredns.sh
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff \
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) \
 		--kube-proxy $(SKIFF_BUILD_DIR)/kubernetes/bin/kube-proxy --coredns $(SKIFF_BUILD_DIR)/coredns/bin/coredns $(ARGS)
 
-bench-addons: build runtime ## Measures first start to Ingress answering, and claim to Running.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-addons: $(BENCH_BUILD) runtime ## Measures first start to Ingress answering, and claim to Running.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
 .PHONY: bench-history
-bench-history: build ## Measures reading one namespace out of a snapshot of 100,000 objects.
-	BINARY=$(CARGO_TARGET_DIR)/release/skiff cargo bench $(CARGO_FLAGS) -p skiff-history --bench snapshot_get
+bench-history: $(if $(BINARY),rocksdb,build) ## Measures reading one namespace out of a snapshot of 100,000 objects.
+	BINARY="$$(realpath $(BENCH_BINARY))" cargo bench $(CARGO_FLAGS) -p skiff-history --bench snapshot_get
 
 .PHONY: bench-flash
-bench-flash: build runtime ## Measures what an idle one-node cluster writes to its disk, for an hour.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-flash: $(BENCH_BUILD) runtime ## Measures what an idle one-node cluster writes to its disk, for an hour.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
-bench-overload: build runtime ## Measures /livez, a lease and the leader during floods of large requests.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-overload: $(BENCH_BUILD) runtime ## Measures /livez, a lease and the leader during floods of large requests.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
-bench-nested: build runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
-	$(TESTBED) $@ --skiff $(CARGO_TARGET_DIR)/release/skiff $(ARGS)
+bench-nested: $(BENCH_BUILD) runtime ## Measures how fast clusters within a cluster start, and what 20 idle ones take.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
-bench-cluster: $(if $(BINARY),deps,build) runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
-	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
+bench-cluster: $(BENCH_BUILD) runtime ## Measures the control plane beside upstream's, and an idle one-node cluster.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
 .PHONY: bench-scale
-bench-scale: $(if $(BINARY),deps,build) runtime ## Measures three servers under 100, 1,000 and 5,000 fake nodes.
-	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
+bench-scale: $(BENCH_BUILD) runtime ## Measures three servers under 100, 1,000 and 5,000 fake nodes.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
-bench-failover: $(if $(BINARY),deps,build) runtime ## Measures the outage after each failure of one of three servers.
+bench-failover: $(BENCH_BUILD) runtime ## Measures the outage after each failure of one of three servers.
 	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
-	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ --binary "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
+	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ --binary $(BENCH_BINARY) $(ARGS)
 
-bench-churn: $(if $(BINARY),deps,build) runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
-	$(TESTBED) $@ --skiff "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)" $(ARGS)
+bench-churn: $(BENCH_BUILD) runtime ## Churns 20 pods on a node of 512 MiB for an hour; ARGS="--duration 5m" for less.
+	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
 verify: deps-test ## Checks format, lints and docs; changes nothing.
 	scripts/ruff.sh
