@@ -3,6 +3,7 @@
     release.py SKIFF install        from the archive and from the Debian package: a pod runs, and outlives an upgrade
     release.py SKIFF upgrade [OLD]  three servers under writes, one by one: from OLD to SKIFF, and to SKIFF again
 
+OLD is an archive, whose pods must outlive the upgrade, or a binary, which gets no container runtime.
 `make release-test` runs the first, `make upgrade-test` the second.
 """
 
@@ -16,6 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/systemd"))
 from hosts import Host, Lab, eventually, isolate, run
 from kube import CONFIG_MAPS, IMAGE, Api, Writer, busybox_image
+from workloads import Workloads
 
 # Thresholds that the state of the machine's own memory does not reach.
 CONFIG = """\
@@ -148,16 +150,22 @@ def install(lab: Lab, skiff: Path, release: Path) -> None:
 def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
     hosts = lab.boot("n1", "n2", "n3")
     join = ""
+    runs_pods = not old or old.name.endswith(".tar.gz")
     for host in hosts:
         prepare(host, skiff, release / "install.sh", *release.glob("*.tar.gz"))
-        source = ""
-        if old:
+        installer = "/srv/install.sh"
+        if old and runs_pods:
+            run("tar", "-xzf", old, "-C", host.path("/opt"))
+            host.sh("cp /opt/skiff-*/bin/skiff /srv/old")
+            host.add_libraries_of(host.path("/srv/old"))
+            installer = "/opt/skiff-*/install.sh"
+        elif old:
             host.add_libraries_of(old)
             shutil.copy(old, host.path("/srv/old"))
-            # That release runs no pods, and refuses the kubelet's flags.
+            # The oldest release refuses the kubelet's flags.
             host.sh("mv /etc/skiff/config.yaml.d/test.yaml /srv")
-            source = "INSTALL_SKIFF_BINARY=/srv/old INSTALL_SKIFF_SKIP_RUNTIME=true"
-        host.sh(f"{source} {join} /srv/install.sh server")
+            installer = "INSTALL_SKIFF_BINARY=/srv/old INSTALL_SKIFF_SKIP_RUNTIME=true /srv/install.sh"
+        host.sh(f"{join} {installer} server")
         token = hosts[0].sh("cat /var/lib/skiff/server/token")
         join = f"SKIFF_URL=https://{hosts[0].address}:6443 SKIFF_TOKEN={token}"
     writers = [Writer(host.name, api_of(host)) for host in hosts]
@@ -169,12 +177,16 @@ def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
             if host:
                 restarted_by(host, script)
 
-    if old:
+    if not runs_pods:
         roll("mv /srv/test.yaml /etc/skiff/config.yaml.d; /srv/install.sh")
+    pods = [Pod(host, f"web-{host.name}", 8000) for host in hosts]
+    workloads = Workloads(hosts[0], api_of(hosts[0]), "shop", len(hosts))
+    if old and runs_pods:
+        roll("/srv/install.sh")
+    if old:
         for host in hosts:
             host.sh("cmp /proc/$(systemctl show --value -p MainPID skiff)/exe /usr/local/bin/skiff")
             host.sh("! cmp -s /srv/old /usr/local/bin/skiff")
-    pods = [Pod(host, f"web-{host.name}", 8000) for host in hosts]
     roll("cp /usr/local/bin/skiff /srv/new; echo >>/srv/new; INSTALL_SKIFF_BINARY=/srv/new /srv/install.sh")
     acknowledged = {}
     for writer in writers:
@@ -188,6 +200,8 @@ def upgrade(lab: Lab, skiff: Path, release: Path, old: Path | None) -> None:
         assert not lost, f"{writer.name} has lost or changed {lost}"
     for pod in pods:
         pod.assert_untouched()
+    workloads.assert_untouched()
+    workloads.assert_replaceable()
     print(f"each server has all {len(acknowledged)} acknowledged writes, and no pod was restarted")
 
 
