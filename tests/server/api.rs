@@ -236,6 +236,12 @@ fn kubectl_changes_and_compares_objects() {
     ] {
         let line = format!("patch deploy web --type={kind} -p {patch}");
         assert_eq!(good(&host, &line, ""), "deployment.apps/web patched");
+        // kubectl compares the response with an earlier read, so a status update in between counts as a change.
+        good(
+            &host,
+            &format!("wait deploy/web --for=jsonpath={{.status.replicas}}={count} --timeout=90s"),
+            "",
+        );
         assert_eq!(good(&host, &line, ""), "deployment.apps/web patched (no change)");
         assert_eq!(replicas(), count);
     }
