@@ -209,6 +209,10 @@ class Host:
             if not copy.exists():
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(library, copy)
+                # Other users run the program too, and the build directory may be in root's home.
+                for directory in copy.relative_to(self.root).parents:
+                    path = self.root / directory
+                    path.chmod(path.stat().st_mode | 0o111)
 
 
 class Lab:
