@@ -412,10 +412,9 @@ const ENOSPC: u32 = 28;
 const HA_ERR_LOCK_DEADLOCK: u32 = 149;
 
 /// The number of the system's or the storage engine's error, which the protocol carries only in the message.
+/// In every language of `lc_messages` it is a word of its own, after any file name.
 fn cause_number(message: &str) -> Option<u32> {
-    let mut markers = ["Got error ", "(OS errno ", "(errno: ", "(Errcode: "].into_iter();
-    let (_, rest) = markers.find_map(|marker| message.rsplit_once(marker))?;
-    rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+    message.rsplit([' ', '：', ')']).find_map(|word| word.parse().ok())
 }
 
 fn kind_of(number: u16, message: &str) -> DbErrorKind {
@@ -456,11 +455,15 @@ mod tests {
             (1026, "Error writing file 'binlog' (errno: 28 - No space left on device)"),
             (3, "Error writing file '/tmp/MYfd=41' (OS errno 28 - No space left on device)"),
             (14, "Can't change size of file (Errcode: 28)"),
+            (1030, "Reçu l'erreur 28 - 'No space left on device' du handler de la table"),
+            (1030, "28 - 'No space left on device' hibajelzes a tablakezelotol"),
+            (1026, "写文件'binlog'错误（错误号码：28 \"No space left on device\"）"),
         ] {
             assert_eq!(kind_of(number, message), DbErrorKind::DiskFull, "{message}");
         }
         for (number, message) in [
             (1030, "Got error 128 from storage engine"),
+            (1026, "Fehler beim Speichern der Datei 'db 28 binlog' (Fehler: 5 - Input/output error)"),
             (1026, "Error writing file 'binlog.000028' (errno: 5 - Input/output error)"),
             (3, "Error writing file '/tmp/MYfd=28' (OS errno 5 - Input/output error)"),
         ] {

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{
-    PgArguments, PgConnectOptions, PgConnection, PgListener, PgPoolOptions, PgRow, PgSslMode, types::Oid,
+    PgArguments, PgConnectOptions, PgConnection, PgDatabaseError, PgListener, PgPoolOptions, PgRow,
+    PgSslMode, types::Oid,
 };
 use sqlx::{Arguments, AssertSqlSafe, Connection, Row as _, TypeInfo, ValueRef};
 
@@ -283,17 +284,18 @@ pub(super) fn failed(error: &sqlx::Error) -> DbError {
 
 fn class(error: &dyn DatabaseError) -> (DbErrorKind, Option<String>) {
     let code = error.code().map(|code| code.into_owned());
-    (code.as_deref().map_or(DbErrorKind::Other, |code| kind_of(code, error.message())), code)
+    let routine = error.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::routine);
+    (code.as_deref().map_or(DbErrorKind::Other, |code| kind_of(code, routine)), code)
 }
 
-fn kind_of(code: &str, message: &str) -> DbErrorKind {
+fn kind_of(code: &str, routine: Option<&str>) -> DbErrorKind {
     match code {
         "23505" => DbErrorKind::UniqueViolation,
         "40003" => DbErrorKind::ConnectionLost,
         "40001" | "40P01" | "55P03" => DbErrorKind::Retry,
         "25006" => DbErrorKind::ReadOnly,
-        // A standby says so of a transaction that is to write.
-        "0A000" if message.contains("recovery") => DbErrorKind::ReadOnly,
+        // A standby refuses `READ WRITE` in the check of `transaction_read_only`. The message follows `lc_messages`.
+        "0A000" if routine == Some("call_bool_check_hook") => DbErrorKind::ReadOnly,
         "53100" | "53200" | "53400" => DbErrorKind::DiskFull,
         // Shut down or crashed in the middle of a call.
         "57P01" | "57P02" | "25P03" | "25P04" => DbErrorKind::ConnectionLost,
