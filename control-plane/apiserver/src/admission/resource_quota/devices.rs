@@ -35,17 +35,13 @@ impl Lookups {
     }
 }
 
-fn named(cache: &Cache, namespace: &str, name: &str) -> Option<Value> {
-    cache.within(namespace).into_iter().find(|object| object.name() == name)?.value().ok()
-}
-
 impl ClaimLookups for Lookups {
     fn class(&self, name: &str) -> Option<Value> {
-        named(&self.classes, "", name)
+        self.classes.known(name)?.value().ok()
     }
 
     fn pod(&self, name: &str) -> Option<Value> {
-        named(&self.pods, &self.namespace, name)
+        self.pods.known(&format!("{}/{name}", self.namespace))?.value().ok()
     }
 
     fn claims_of(&self, uid: &str) -> Vec<Value> {
