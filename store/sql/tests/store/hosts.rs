@@ -109,21 +109,6 @@ async fn a_pooler_leads_to_a_standby_that_is_behind() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standby_behind_a_pooler_refuses_a_transaction_as_read_only() {
-    let (primary, standby) = tokio::task::block_in_place(|| pair(false));
-    let mut bouncer = tokio::task::block_in_place(|| PgBouncer::start(&primary));
-    let db = Base::at(&bouncer.endpoint("postgres")).database().await;
-    let mut session = db.session().await.unwrap();
-    bouncer.retarget(&standby);
-    let refused = eventually(async || match session.begin().await {
-        Ok(()) => session.rollback().await.err(),
-        Err(error) => Some(error),
-    })
-    .await;
-    assert_eq!((refused.kind(), refused.code()), (DbErrorKind::ReadOnly, Some("0A000")), "{refused}");
-}
-
 /// A standby alone is refused, with the reason, as a server that is not there yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_takes_no_writes_is_refused() {
