@@ -307,3 +307,25 @@ fn kind_of(code: &str, routine: Option<&str>) -> DbErrorKind {
         _ => DbErrorKind::Other,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use skiff_test_support::databases::{Disk, PostgresServer};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_standby_refuses_a_writing_transaction_as_read_only() {
+        let primary = PostgresServer::start(Disk::Relaxed);
+        let standby = PostgresServer::standby_of(&primary, &[]);
+        for (sql, kind) in [
+            ("BEGIN READ WRITE", DbErrorKind::ReadOnly),
+            // The same SQLSTATE, and the word that the standby's English message has.
+            ("DO $$ BEGIN RAISE 'recovery' USING ERRCODE = '0A000'; END $$", DbErrorKind::Other),
+        ] {
+            let mut connection = PgConnection::connect(&standby.endpoint("postgres")).await.unwrap();
+            let error = failed(&sqlx::raw_sql(sql).execute(&mut connection).await.unwrap_err());
+            assert_eq!((error.kind(), error.code()), (kind, Some("0A000")), "{error}");
+        }
+    }
+}
