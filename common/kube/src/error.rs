@@ -93,6 +93,9 @@ impl Error {
     }
 
     /// Nothing can be created in the namespace, since it is being deleted.
+    ///
+    /// Upstream reads the cause `NamespaceTerminating`. [`Error::Status`] holds no causes, and a new field would
+    /// break the programs that construct it, so this reads the message that comes with that cause.
     pub fn is_namespace_terminating(&self) -> bool {
         matches!(self, Error::Status { code: 403, message, .. } if message.contains("because it is being terminated"))
     }
