@@ -1,12 +1,13 @@
-//! The authenticator chain: bearer tokens, client certificates, anonymous.
+//! The authenticator chain: client certificates, bearer tokens, anonymous.
 //!
 //! Upstream: `pkg/kubeapiserver/authenticator`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
-use axum::http::{Extensions, HeaderMap};
+use axum::http::{Extensions, HeaderMap, HeaderValue};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::{Mutex, RwLock};
@@ -35,7 +36,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The identity in a verified client certificate. The listener adds it to the request's extensions.
 #[derive(Debug, Clone)]
 pub struct X509Identity {
-    /// The common name; a request with an empty one is rejected.
+    /// The common name; a request with an empty one needs a token.
     pub name: String,
     /// The organizations, which are the user's groups.
     pub groups: Vec<String>,
@@ -128,7 +129,7 @@ impl Authenticator {
         }
     }
 
-    /// Authenticates a request.
+    /// Authenticates a request by the first of its credentials that is valid.
     ///
     /// # Errors
     /// 401 if its credentials are missing or invalid; storage errors.
@@ -139,26 +140,22 @@ impl Authenticator {
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<User> {
-        if let Some(header) = headers.get(AUTHORIZATION) {
-            let token = header.to_str().ok().and_then(|text| text.split_once(' '));
-            let token =
-                token.filter(|(kind, _)| kind.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
-            let user = self.by_token(listers, token.ok_or_else(Error::unauthorized)?, &[]).await?;
-            return user.ok_or_else(Error::unauthorized);
+        let certificate = extensions.get::<X509Identity>();
+        if let Some(X509Identity { name, groups }) = certificate.filter(|identity| !identity.name.is_empty())
+        {
+            return Ok(User::known(name, groups.clone()));
         }
-        let mut offered = websocket::tokens(headers, &SEC_WEBSOCKET_PROTOCOL);
-        let encoded = offered.find_map(|protocol| protocol.strip_prefix(websocket::BEARER_PREFIX));
-        if let Some(encoded) = encoded.filter(|_| websocket::is_websocket(headers)) {
-            let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|token| String::from_utf8(token).ok());
-            let user = self.by_token(listers, &token.ok_or_else(Error::unauthorized)?, &[]).await?;
-            return user.ok_or_else(Error::unauthorized);
+        let mut has_credentials = certificate.is_some();
+        for token in [header_token(headers), websocket_token(headers)].into_iter().flatten() {
+            if let Some(user) = self.by_token(listers, &token, &[]).await? {
+                return Ok(user);
+            }
+            has_credentials = true;
         }
-        match extensions.get::<X509Identity>() {
-            None if self.config.anonymous.allows(path) => Ok(User::anonymous()),
-            None => Err(Error::unauthorized()),
-            Some(X509Identity { name, .. }) if name.is_empty() => Err(Error::unauthorized()),
-            Some(X509Identity { name, groups }) => Ok(User::known(name, groups.clone())),
+        if has_credentials || !self.config.anonymous.allows(path) {
+            return Err(Error::unauthorized());
         }
+        Ok(User::anonymous())
     }
 
     /// The user of a bearer token; `None` if it is not valid for these audiences.
@@ -268,6 +265,30 @@ impl Authenticator {
             Err(error) => Err(error),
         }
     }
+}
+
+/// The token in the `Authorization` header. Another scheme is no credential, as a reverse proxy may pass its own on.
+fn header_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let (scheme, token) =
+        headers.get(AUTHORIZATION)?.as_bytes().trim_ascii().split_at_checked("bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| String::from_utf8_lossy(token.trim_ascii()))
+}
+
+/// The token among a WebSocket's subprotocols. One that does not decode is empty, and so is rejected.
+fn websocket_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let mut offered = websocket::tokens(headers, &SEC_WEBSOCKET_PROTOCOL);
+    let encoded = offered.find_map(|protocol| protocol.strip_prefix(websocket::BEARER_PREFIX))?;
+    let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|token| String::from_utf8(token).ok());
+    websocket::is_websocket(headers).then(|| token.unwrap_or_default().into())
+}
+
+/// Removes that token from the headers of a request that is proxied, and keeps the other subprotocols.
+pub(crate) fn remove_websocket_token(headers: &mut HeaderMap) {
+    let others = HeaderValue::try_from(websocket::protocols(headers).collect::<Vec<_>>().join(", "));
+    headers.remove(SEC_WEBSOCKET_PROTOCOL);
+    headers.extend(
+        others.ok().filter(|others| !others.is_empty()).map(|others| (SEC_WEBSOCKET_PROTOCOL, others)),
+    );
 }
 
 /// The authenticators of bearer tokens.

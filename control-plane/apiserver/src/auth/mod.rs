@@ -33,8 +33,8 @@ mod tokens;
 mod webhook_cache;
 pub(crate) mod webhook_client;
 
-pub(crate) use authenticate::Review;
 pub use authenticate::{Authenticator, X509Identity};
+pub(crate) use authenticate::{Review, remove_websocket_token};
 pub use authorization_config::AuthorizationConfig;
 pub use authorize::{Authorizer, AuthorizerAttributes};
 pub use config::{AuthenticationConfig, AuthenticationConfigError};

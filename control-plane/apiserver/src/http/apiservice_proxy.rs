@@ -18,7 +18,7 @@ use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 
 use crate::aggregation::ApiService;
-use crate::auth::User;
+use crate::auth::{User, remove_websocket_token};
 use crate::client_config::WebhookClientConfig;
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
@@ -134,6 +134,7 @@ fn set_identity_headers(headers: &mut HeaderMap, user: &User) -> Result<()> {
     for name in ours.into_iter().chain(private).chain(HOP_BY_HOP) {
         headers.remove(name);
     }
+    remove_websocket_token(headers);
     let mut say = |name: &str, value: &str| -> Result<()> {
         let name = HeaderName::from_bytes(name.as_bytes()).map_err(Error::internal)?;
         headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(Error::internal)?);
@@ -161,6 +162,7 @@ mod tests {
     fn nobody_else_says_who_asks() {
         let given = [
             ("authorization", "Bearer secret"),
+            ("sec-websocket-protocol", "base64url.bearer.authorization.k8s.io.c2VjcmV0, plain.kubevirt.io"),
             ("x-remote-user", "root"),
             ("x-remote-extra-scopes", "all"),
             ("impersonate-user", "root"),
@@ -175,9 +177,10 @@ mod tests {
         set_identity_headers(&mut headers, &user).expect("the user fits into headers");
         let told: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (name.as_str(), value.to_str().expect("text"))).collect();
-        assert_eq!(told.len(), 6, "{told:?}");
+        assert_eq!(told.len(), 7, "{told:?}");
         for line in [
             ("accept", "application/json"),
+            ("sec-websocket-protocol", "plain.kubevirt.io"),
             ("x-remote-user", "jane"),
             ("x-remote-group", "staff"),
             ("x-remote-group", "system:authenticated"),

@@ -39,7 +39,9 @@ async fn websocket(
     let path = if path.starts_with('/') { path.to_owned() } else { format!("{PODS}/{path}") };
     let mut request = format!("ws://test{path}").into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
-    request.headers_mut().insert("x-test-certificate", "admin".parse().unwrap());
+    if !protocols.contains("base64url.bearer.") {
+        request.headers_mut().insert("x-test-certificate", "admin".parse().unwrap());
+    }
     match tokio_tungstenite::client_async(request, server.connect().await).await {
         Ok((socket, _)) => Ok(socket),
         Err(tungstenite::Error::Http(response)) => {

@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use skiff_streaming::websocket;
 
+use crate::auth::remove_websocket_token;
 use crate::egress::{Connection, EgressSelector, handshake};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
@@ -130,15 +131,13 @@ pub(super) fn forwarded(client: &HeaderMap) -> HeaderMap {
     let mut headers = client.clone();
     remove_hop_by_hop(&mut headers);
     let is_private = |name: &&HeaderName| PRIVATE.iter().any(|prefix| name.as_str().starts_with(prefix));
-    for name in client.keys().filter(is_private).chain([&header::EXPECT, &header::SEC_WEBSOCKET_PROTOCOL]) {
+    for name in client.keys().filter(is_private).chain([&header::EXPECT]) {
         headers.remove(name);
     }
+    remove_websocket_token(&mut headers);
     if let Some(protocol) = client.get(header::UPGRADE).filter(|_| websocket::is_upgrade(client)) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, protocol.clone());
-        let offered = HeaderValue::try_from(websocket::protocols(client).collect::<Vec<_>>().join(", "));
-        let offered = offered.ok().filter(|offered| !offered.is_empty());
-        headers.extend(offered.map(|offered| (header::SEC_WEBSOCKET_PROTOCOL, offered)));
     }
     headers
 }

@@ -49,6 +49,42 @@ async fn anonymous_requests_get_as_far_as_configured() {
     }
 }
 
+#[tokio::test]
+async fn the_first_valid_credential_counts_and_a_certificate_comes_first() {
+    const CERTIFICATE: &str = "x-test-certificate: admin";
+    const BASIC: &str = "authorization: Basic YTpi";
+    const UPGRADE: [&str; 2] = ["connection: upgrade", "upgrade: websocket"];
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = format!("token-auth-file={}", file(&dir, "tokens", "hush1,jane,1\nhush2,joe,2\n"));
+    let server = start(&[&tokens, "anonymous-auth=true"]).await;
+    let [jane, wrong] = ["authorization: bearer hush1", "authorization: Bearer wrong"];
+    let [joe, garbled] = ["aHVzaDI", "!"]
+        .map(|token| format!("sec-websocket-protocol: base64url.bearer.authorization.k8s.io.{token}, other"));
+    for (headers, expected) in [
+        (vec![CERTIFICATE, jane], "system:admin"),
+        (vec![CERTIFICATE, wrong], "system:admin"),
+        (vec![CERTIFICATE, BASIC], "system:admin"),
+        (vec![CERTIFICATE, &joe], "system:admin"),
+        (vec![jane, &joe], "jane"),
+        (vec![wrong, &joe], "joe"),
+        (vec![BASIC, &joe], "joe"),
+        (vec![BASIC], "system:anonymous"),
+        (vec!["authorization: Bearer"], "system:anonymous"),
+        (vec![wrong], "nobody"),
+        (vec![garbled.as_str()], "nobody"),
+    ] {
+        // The refusal of an impersonation names the user; only the administrator gets no refusal.
+        let all = [&headers[..], &UPGRADE, &["impersonate-user: system:kube-scheduler"]].concat();
+        let reply = server.call("GET", "/version", &all, Bytes::new()).await;
+        let user = match reply.code {
+            200 => "system:admin",
+            401 => "nobody",
+            _ => reply.bad().2.split("User \"").nth(1).unwrap().split('"').next().unwrap(),
+        };
+        assert_eq!(user, expected, "{headers:?}");
+    }
+}
+
 #[track_caller]
 fn assert_refused(flags: &[&str], cause: &str) {
     let error = config(flags).expect_err(cause).to_string();
