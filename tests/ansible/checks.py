@@ -52,15 +52,5 @@ def wait_until_served(server: Host, name: str) -> None:
     eventually(f"{name} answers {server.name}", lambda: server.sh(fetch) == "hello")
 
 
-def hasten_shutdown(hosts: list[Host]) -> None:
-    """containerd's shims ignore SIGTERM, and by default systemd waits 90 s before it kills them."""
-    for host in hosts:
-        host.sh("""
-            mkdir -p /run/systemd/system.conf.d
-            printf '[Manager]\\nDefaultTimeoutStopSec=10s\\n' > /run/systemd/system.conf.d/stop.conf
-            systemctl daemon-reload
-        """)
-
-
 def processes(hosts: list[Host]) -> list[str]:
     return [host.sh("pgrep --oldest --exact busybox") for host in hosts]

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from checks import (
     assert_state,
-    hasten_shutdown,
     invocations,
     processes,
     start_pod,
@@ -160,7 +159,6 @@ class Embedded:
         assert processes([s1, a1]) == pods
 
     def reboot(self) -> None:
-        hasten_shutdown(self.hosts)
         self.control.play("reboot").ok()
         assert [host.boots for host in self.hosts] == [2, 2, 2, 2]
         for pod in ("on-agent", "on-server"):

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from checks import assert_state, hasten_shutdown, start_pod, state, wait_until_served
+from checks import assert_state, start_pod, state, wait_until_served
 from hosts import GATEWAY, Lab, eventually, run
 from lab import KUBELET, SERVER_CONFIG, VERSION, Control
 
@@ -140,7 +140,6 @@ class External:
         self.hosts[0].sh(f"skiff etcd-snapshot verify {snapshot.name}")
 
     def reboot(self) -> None:
-        hasten_shutdown(self.hosts)
         self.control.play("reboot").ok()
         assert [host.boots for host in self.hosts] == [2, 2, 3]
         wait_until_served(self.hosts[1], "web")
