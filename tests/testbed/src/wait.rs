@@ -1,9 +1,9 @@
 //! Waiting for conditions.
 
-use std::fmt::{Debug, Display};
 use std::time::Duration;
 
 use skiff_test_support::wait::Poll;
+pub use skiff_test_support::wait::{ensure as require, expect_eq};
 
 /// The longest pause between two attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(400);
@@ -19,14 +19,4 @@ pub(crate) fn timeout() -> Duration {
 #[track_caller]
 pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
     Poll { timeout: timeout(), interval: MAX_PAUSE }.until(what, attempt)
-}
-
-/// For [`eventually`]: an error that shows `state` unless the condition holds.
-pub fn require(holds: bool, state: impl Display) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(state.to_string()) }
-}
-
-/// For [`eventually`]: an error that shows both unless they are equal.
-pub fn expect_eq<A: PartialEq<B> + Debug, B: Debug>(found: A, expected: B) -> Result<(), String> {
-    require(found == expected, format_args!("found {found:?}, expected {expected:?}"))
 }
