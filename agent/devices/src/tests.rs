@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use skiff_csi::plugin_channel;
 use skiff_kube::core::Pod;
 use skiff_kube::{ByteStream, Client, Task};
+use skiff_test_support::wait::{Poll, expect_eq, expect_that};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
 use tonic::service::Routes;
@@ -161,17 +162,14 @@ fn pod(root: &Path, name: &str, spec: Value) -> Arc<Pod> {
     Arc::new(serde_json::from_value(json!({ "metadata": metadata, "spec": spec })).unwrap())
 }
 
-async fn until(holds: impl Fn() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), wait).await.unwrap();
+async fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    Poll::new(Duration::from_secs(120), Duration::from_millis(10)).until_async(what, async || attempt()).await
 }
 
-fn has(devices: &Devices, counts: (usize, usize)) -> bool {
-    devices.capacity().iter().map(|resource| (resource.capacity, resource.allocatable)).eq([counts])
+fn has(devices: &Devices, counts: (usize, usize)) -> Result<(), String> {
+    let found: Vec<_> =
+        devices.capacity().iter().map(|resource| (resource.capacity, resource.allocatable)).collect();
+    expect_eq(found, [counts])
 }
 
 fn registration(version: &str, endpoint: &str, resource: &str) -> RegisterRequest {
@@ -213,7 +211,12 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     let (devices, active) = (Devices::load(config(root, "1")), vec![p.clone()]);
     let _running = Task::spawn(devices.clone().run(Arc::new(move || active.clone())));
     let sockets = ["plugins", "pod-resources"].map(|name| root.join(name).join("kubelet.sock"));
-    until(|| sockets.iter().all(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())).await;
+    let connect = |socket| {
+        std::os::unix::net::UnixStream::connect(socket)
+            .map(drop)
+            .map_err(|error| format!("{socket:?}: {error}"))
+    };
+    until("the sockets listen", || sockets.iter().try_for_each(connect)).await;
 
     for (request, cause) in [
         (registration("v1", "gpu", GPU), "v1beta1 is required"),
@@ -227,7 +230,7 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     assert!(!devices.are_needed_by(&p));
     let plugin = fake.listen(&root.join("plugins/gpu"));
     let _connection = register_by_path(&sockets[0]).await;
-    until(|| has(&devices, (4, 3))).await;
+    until("the devices are registered", || has(&devices, (4, 3))).await;
 
     devices.prepare(&p).await.unwrap();
     devices.pre_start("p", "main").await.unwrap();
@@ -241,7 +244,7 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     let health = || json!(devices.health(&p, "main"))[0]["resources"][0]["health"].clone();
     assert_eq!(health(), "Healthy");
     drop(plugin);
-    until(|| has(&devices, (4, 0))).await;
+    until("no device is allocatable", || has(&devices, (4, 0))).await;
     assert_eq!(health(), "Unknown");
 
     // A restart needs no plugin; a reboot does.
@@ -251,7 +254,7 @@ async fn a_device_has_one_pod_across_restarts_and_reboots() {
     let _plugin = fake.listen(&root.join("new"));
     let _registered =
         crate::plugins::register(&rebooted.0, GPU.into(), root.join("new"), &["v1beta1".into()]).unwrap();
-    until(|| has(&rebooted, (4, 3))).await;
+    until("the devices are back", || has(&rebooted, (4, 3))).await;
     assert!(matches!(rebooted.prepare(&q).await, Err(Error::Unavailable { available: 1, .. })));
     rebooted.prepare(&p).await.unwrap();
     assert_eq!(fake.calls(), ["allocate c", "allocate ca"]);
@@ -334,7 +337,8 @@ async fn a_claim_is_prepared_for_its_first_pod_and_unprepared_after_its_last() {
     tokio::try_join!(devices.prepare(&p), devices.prepare(&q)).unwrap();
     assert_eq!(fake.calls(), ["prepare"]);
     let reported = || json!(devices.health(&p, "main"))[0]["resources"][0].clone();
-    until(|| reported()["health"] == "Unhealthy").await;
+    until("the device is unhealthy", || expect_that(reported(), |device| device["health"] == "Unhealthy"))
+        .await;
     assert_eq!(reported()["message"], "é".repeat(510) + "...");
 
     let restarted = Devices::load(config(root, "1"));

@@ -5,9 +5,10 @@ use std::io::Read;
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsFd;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use skiff_test_support::wait::Poll;
 
 /// A network namespace, kept by a process that ends with the test.
 pub(crate) struct Netns(Child);
@@ -85,18 +86,13 @@ impl Netns {
 
     /// The same with a datagram of several fragments, once links and neighbours are up.
     pub(crate) fn source_seen_by(&self, server: &Netns, to: &str) -> String {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            match self.exchange(server, to, 0, 4000) {
-                Some(source) => return source,
-                None => assert!(
-                    Instant::now() < deadline,
-                    "{to} is not reached:\n{}",
-                    self.sh("ip a; ip r; ip -6 r")
-                ),
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        Poll::new(Duration::from_secs(60), Duration::from_millis(20)).until_steady(
+            &format!("{to} is reached"),
+            || {
+                let links = std::fmt::from_fn(|f| write!(f, "\n{}", self.sh("ip a; ip r; ip -6 r")));
+                self.exchange(server, to, 0, 4000).ok_or(links)
+            },
+        )
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skiff_agent::ServerAddress;
 use skiff_agent::balancer::{Balancer, BalancerOptions, Health, Report};
+use skiff_test_support::wait::{expect_contains, expect_eq, expect_that};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -47,7 +48,7 @@ async fn each_server_may_be_killed_in_turn() {
         assert_ne!(name, other);
         assert_eq!(health(&balancer, &victim.address), Health::Failed);
         victim.restart().await;
-        until("it recovers", || health(&balancer, &victim.address) == Health::Healthy).await;
+        until("it recovers", || expect_eq(health(&balancer, &victim.address), Health::Healthy)).await;
         assert_eq!(ask(&balancer).await.0, other, "the active one stays");
     }
 }
@@ -81,7 +82,10 @@ async fn a_start_while_the_first_server_is_down_works_from_the_kept_list() {
     assert_eq!(balancer.servers().borrow().len(), 1);
     balancer.set_servers(servers.iter().map(|server| server.address.clone()).collect());
     let second = servers[1].address.to_string();
-    until("it is kept", || std::fs::read_to_string(&file).is_ok_and(|text| text.contains(&second))).await;
+    until("it is kept", || {
+        expect_contains(&std::fs::read_to_string(&file).map_err(|error| error.to_string())?, &second)
+    })
+    .await;
     drop(balancer);
     servers[0].kill().await;
     let balancer = start(options).await;
@@ -116,7 +120,7 @@ async fn while_all_are_down_clients_wait_a_bounded_time_in_bounded_number() {
         closed(client).await;
     }
     assert_eq!(balancer.status().accepted, 50);
-    until("all are given up", || balancer.status().given_up == 50).await;
+    until("all are given up", || expect_eq(balancer.status().given_up, 50)).await;
     assert_eq!(balancer.status().active, None);
     assert!(balancer.status().servers.iter().all(|server| server.connections == 0 && server.failures > 0));
     drop(balancer);
@@ -134,7 +138,10 @@ async fn a_client_that_came_while_all_were_down_is_served_once_one_is_up() {
     let balancer = start(options).await;
     balancer.set_servers(servers.iter().map(|server| server.address.clone()).collect());
     let mut client = soon(TcpStream::connect(balancer.local_addr())).await.unwrap();
-    until("both failed", || balancer.status().servers.iter().all(|server| server.failures > 1)).await;
+    until("both failed", || {
+        expect_that(balancer.status().servers, |servers| servers.iter().all(|server| server.failures > 1))
+    })
+    .await;
     servers[1].restart().await;
     assert_eq!(soon(client.read_u8()).await.unwrap(), 1);
     assert_eq!(health(&balancer, &servers[1].address), Health::Recovering);
@@ -170,7 +177,7 @@ async fn a_connection_that_only_one_end_closes_is_closed_after_its_time() {
     // The server keeps its way open.
     closed(&mut client).await;
     let connections = || balancer.status().servers[0].connections;
-    until("its place is free", || connections() == 0).await;
+    until("its place is free", || expect_eq(connections(), 0)).await;
 }
 
 #[tokio::test]

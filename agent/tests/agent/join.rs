@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use skiff_agent::join::{Identity, JoinError, JoinOptions, Kind, Node};
+use skiff_test_support::wait::{expect_eq, expect_that};
 use skiff_token::Token;
 use skiff_token::wire::Refused;
 
@@ -120,7 +121,7 @@ async fn a_server_that_is_not_ready_is_asked_again() {
     cluster.state().status = Some(StatusCode::SERVICE_UNAVAILABLE);
     let joining = tokio::spawn(Identity::join(options));
     server.restart().await;
-    until("it is asked twice", || cluster.state().asked.len() > 2).await;
+    until("it is asked twice", || expect_that(cluster.state().asked.len(), |asked| *asked > 2)).await;
     cluster.state().status = None;
     soon(joining).await.unwrap().unwrap();
 }
@@ -180,7 +181,9 @@ async fn certificates_are_renewed_by_themselves_while_they_run() {
     let first = shown.resolve(&[], &[]).unwrap();
     let renewing = tokio::spawn(identity.clone().keep_renewed());
     until("all are renewed", || {
-        identity.status().iter().zip(&before).all(|(now, before)| now.not_after > before.not_after)
+        expect_that(identity.status(), |all| {
+            all.iter().zip(&before).all(|(now, before)| now.not_after > before.not_after)
+        })
     })
     .await;
     assert_ne!(shown.resolve(&[], &[]).unwrap().cert, first.cert, "handshakes show the new one");
@@ -202,7 +205,10 @@ async fn new_authorities_are_trusted_if_the_known_ones_vouch_for_them() {
     cluster.state().served = Some(new.clone());
     let tasks = nodes.clone().map(|identity| tokio::spawn(identity.keep_renewed()));
     for node in &nodes {
-        until("the new ones are trusted", || node.authorities().pem() == new.as_bytes()).await;
+        until("the new ones are trusted", || {
+            expect_eq(String::from_utf8_lossy(node.authorities().pem()), new.as_str())
+        })
+        .await;
     }
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
     // The settings have the token of before still, and nobody is there to ask.

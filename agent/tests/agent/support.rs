@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use skiff_agent::ServerAddress;
+use skiff_test_support::wait::Poll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// No test waits longer for what must come.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
@@ -17,13 +18,8 @@ pub(crate) async fn soon<F: Future>(future: F) -> F::Output {
 }
 
 /// Waits until something holds.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let wait = async {
-        while !holds() {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(LONG, wait).await.unwrap_or_else(|_| panic!("never: {what}"));
+pub(crate) async fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    Poll::new(LONG, Duration::from_millis(5)).until_async(what, async || attempt()).await
 }
 
 /// An address of this host that no other server of the tests has: nobody takes the port of

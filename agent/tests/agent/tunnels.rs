@@ -7,6 +7,7 @@ use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions, Health};
 use skiff_agent::follow_servers;
 use skiff_agent::join::Identity;
 use skiff_agent::tunnels::{LinkState, NodePolicy, Tunnels, TunnelsOptions};
+use skiff_test_support::wait::{ensure, expect_eq, expect_that};
 use skiff_tunnel::{Announcement, Forwarder, OpenError, RefusalCode, Target, Tunnel};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,7 +51,10 @@ impl Agent {
     }
 
     async fn all_connected(&self, count: usize) {
-        until("all are connected", || self.connected() == count).await;
+        until("all are connected", || {
+            ensure(self.connected() == count, format_args!("{:?}", self.tunnels.status()))
+        })
+        .await;
     }
 }
 
@@ -64,7 +68,7 @@ async fn a_server_reaches_the_nodes_kubelet_and_nothing_else() {
     let servers = [Server::start(&cluster).await];
     let agent = agent(&cluster, &servers).await;
     agent.all_connected(1).await;
-    until("the server knows", || alive(&cluster).len() == 1).await;
+    until("the server knows", || expect_eq(alive(&cluster).len(), 1)).await;
     let tunnel = alive(&cluster).remove(0);
     let address = agent.kubelet.local_addr().unwrap().to_string();
     let mut stream = soon(tunnel.open(Target::tcp(&address).unwrap())).await.unwrap();
@@ -87,7 +91,7 @@ async fn every_server_has_a_tunnel_and_one_that_comes_back_has_it_again() {
     let agent = agent(&cluster, &servers).await;
     agent.all_connected(3).await;
     for server in &mut servers {
-        until("the servers know", || alive(&cluster).len() == 3).await;
+        until("the servers know", || expect_eq(alive(&cluster).len(), 3)).await;
         server.kill().await;
         // Connections that were upgraded live on in the test's server.
         for tunnel in cluster.state().tunnels.drain(..) {
@@ -97,11 +101,12 @@ async fn every_server_has_a_tunnel_and_one_that_comes_back_has_it_again() {
             let servers = agent.balancer.status().servers;
             servers.into_iter().find(|server| server.address == address).unwrap().health
         };
-        until("the balancer hears of it", || health(server.address.clone()) == Health::Failed).await;
+        until("the balancer hears of it", || expect_eq(health(server.address.clone()), Health::Failed)).await;
         let failing = |link: &skiff_agent::tunnels::LinkStatus| {
             link.server == server.address && link.state == LinkState::Waiting && link.last_error.is_some()
         };
-        until("it is tried again", || agent.tunnels.status().iter().any(failing)).await;
+        until("it is tried again", || expect_that(agent.tunnels.status(), |links| links.iter().any(failing)))
+            .await;
         server.restart().await;
         agent.all_connected(3).await;
         assert_eq!(health(server.address.clone()), Health::Healthy);
@@ -114,14 +119,14 @@ async fn tunnels_follow_the_list_and_stop() {
     let servers = [Server::start(&cluster).await, Server::start(&cluster).await];
     let agent = agent(&cluster, &servers).await;
     agent.all_connected(2).await;
-    until("both servers know", || alive(&cluster).len() == 2).await;
+    until("both servers know", || expect_eq(alive(&cluster).len(), 2)).await;
     agent.balancer.set_servers(vec![servers[1].address.clone()]);
-    until("one is closed", || alive(&cluster).len() == 1 && agent.tunnels.status().len() == 1).await;
+    until("one is closed", || expect_eq((alive(&cluster).len(), agent.tunnels.status().len()), (1, 1))).await;
     assert_eq!(agent.tunnels.status()[0].server, servers[1].address);
     agent.balancer.set_servers(servers.iter().map(|server| server.address.clone()).collect());
     agent.all_connected(2).await;
     soon(agent.tunnels.stop()).await;
-    until("both are closed", || alive(&cluster).is_empty()).await;
+    until("both are closed", || expect_eq(alive(&cluster).len(), 0)).await;
 }
 
 #[tokio::test]
@@ -136,7 +141,7 @@ async fn the_list_of_servers_is_learned_from_the_servers() {
     let following = tokio::spawn(follow_servers(identity, balancer.handle(), Duration::from_millis(10)));
     for count in [1, 2, 1] {
         cluster.state().servers = servers[..count].iter().map(|server| server.address.clone()).collect();
-        until("it is learned", || balancer.servers().borrow().len() == count).await;
+        until("it is learned", || expect_eq(balancer.servers().borrow().len(), count)).await;
     }
     following.abort();
 }
@@ -147,14 +152,14 @@ async fn a_server_that_leaves_is_answered_and_gets_nothing_new_until_it_is_back(
     let servers = [Server::start(&cluster).await];
     let agent = agent(&cluster, &servers).await;
     agent.all_connected(1).await;
-    until("the server knows", || alive(&cluster).len() == 1).await;
+    until("the server knows", || expect_eq(alive(&cluster).len(), 1)).await;
     let tunnel = alive(&cluster).remove(0);
     tunnel.leave();
     assert!(soon(tunnel.leaving()).await);
     let health = || agent.balancer.status().servers[0].health;
     assert_eq!((health(), agent.connected(), tunnel.end()), (Health::Failed, 1, None));
     tunnel.close("it stops");
-    until("it is back", || health() == Health::Healthy && agent.connected() == 1).await;
+    until("it is back", || expect_eq((health(), agent.connected()), (Health::Healthy, 1))).await;
 }
 
 #[tokio::test]
@@ -163,12 +168,12 @@ async fn announcements_reveal_a_new_server_and_move_connections_there_and_back()
     let servers = [Server::start(&cluster).await, Server::start(&cluster).await];
     let agent = agent(&cluster, &servers[..1]).await;
     agent.balancer.set_affinity(Affinity::Seed("n1".to_owned()));
-    until("the server knows", || alive(&cluster).len() == 1).await;
+    until("the server knows", || expect_eq(alive(&cluster).len(), 1)).await;
     let own = alive(&cluster).remove(0);
     let stopped = format!("{}:1", crate::support::own_address()).parse().unwrap();
     cluster.state().servers = vec![servers[0].address.clone(), stopped];
     let following = tokio::spawn(follow_servers(agent.identity.clone(), agent.balancer.handle(), 100 * LONG));
-    until("the first list is fetched", || agent.balancer.servers().borrow().len() == 2).await;
+    until("the first list is fetched", || expect_eq(agent.balancer.servers().borrow().len(), 2)).await;
 
     cluster.state().servers[1] = servers[1].address.clone();
     let mut announcement = Announcement::default();
@@ -178,11 +183,11 @@ async fn announcements_reveal_a_new_server_and_move_connections_there_and_back()
     for (ready, from, to) in [(false, 0, 1), (true, 1, 0)] {
         let mut connection = TcpStream::connect(agent.balancer.local_addr()).await.unwrap();
         let is_active =
-            |index: usize| agent.balancer.status().active.as_ref() == Some(&servers[index].address);
+            |index: usize| expect_eq(agent.balancer.status().active.as_ref(), Some(&servers[index].address));
         until("it is connected", || is_active(from)).await;
         announcement.ready = ready;
         own.announce(announcement);
-        assert!(soon(connection.read_u8()).await.is_err() && is_active(to));
+        assert!(soon(connection.read_u8()).await.is_err() && is_active(to).is_ok());
     }
     following.abort();
 }

@@ -1,5 +1,6 @@
 use std::net::SocketAddr;
 
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_tunnel::{Forwarder, Policy, Refusal, RefusalCode, Target, TunnelError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::net::{TcpListener, TcpSocket};
@@ -38,17 +39,12 @@ async fn connect(tunnels: &Arc<NodeTunnels>, node: Node, port: u16) -> (Tunnel, 
     let agent = Tunnel::start(a, End::Client, Options::default(), acceptor).await.unwrap();
     let is_there =
         |status: &NodeStatus| status.node.name == node.name && status.node.addresses == node.addresses;
-    until(|| tunnels.status().iter().any(is_there)).await;
+    Poll::new(LONG, Duration::from_millis(1))
+        .until_async("the node is connected", async || {
+            expect_that(tunnels.status(), |all| all.iter().any(is_there))
+        })
+        .await;
     (agent, kept)
-}
-
-async fn until(mut holds: impl FnMut() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(LONG, wait).await.expect("in time");
 }
 
 #[tokio::test]

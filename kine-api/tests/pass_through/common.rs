@@ -9,6 +9,7 @@ use skiff_kine_api::pass_through::{Endpoint, Options, router};
 use skiff_kine_api::services::kv_client::KvClient;
 use skiff_store::pb::etcdserverpb::*;
 pub use skiff_test_support::ports::free_port;
+use skiff_test_support::wait::{Poll, expect_contains};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -114,32 +115,27 @@ impl Front {
 
     /// Waits until writes are served.
     pub async fn ready(&self) {
-        within(async {
-            while let Err(error) = self.kv().put(put("ready", "")).await {
-                if error.message().contains("user name is empty") {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        })
-        .await;
+        Poll::new(PATIENCE, Duration::from_millis(50))
+            .until_async("writes are served", async || match self.kv().put(put("ready", "")).await {
+                Err(error) if !error.message().contains("user name is empty") => Err(error),
+                _ => Ok(()),
+            })
+            .await;
     }
 
     /// Waits until every endpoint is connected.
     pub async fn all_up(&self, urls: &[&str]) {
-        within(async {
-            loop {
+        Poll::new(PATIENCE, Duration::from_millis(50))
+            .until_async("every endpoint is connected", async || {
                 let metrics = self.http("GET", "/metrics", "").await;
-                let up = |url: &&str| {
-                    metrics.contains(&format!("skiff_pass_through_endpoint_healthy{{endpoint=\"{url}\"}} 1"))
-                };
-                if urls.iter().all(up) {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        })
-        .await;
+                urls.iter().try_for_each(|url| {
+                    expect_contains(
+                        &metrics,
+                        &format!("skiff_pass_through_endpoint_healthy{{endpoint=\"{url}\"}} 1"),
+                    )
+                })
+            })
+            .await;
     }
 
     /// The status and body of a GET or POST over HTTP/1.1.

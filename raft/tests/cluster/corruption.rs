@@ -6,6 +6,7 @@ use std::time::Duration;
 use skiff_raft::metrics::METRICS;
 use skiff_store::pb::etcdserverpb::CompactionRequest;
 use skiff_store::{Error, Store, StoreExt};
+use skiff_test_support::wait::expect_that;
 
 use crate::harness::{Cluster, put, until};
 
@@ -41,11 +42,17 @@ async fn healthy_members_raise_no_alarm() {
         let leader = cluster.leader().await;
         load(&cluster, leader, round).await;
         let revision = cluster.node(leader).status().revision;
-        until("the member to catch up", || cluster.node(away).status().revision >= revision).await;
+        until("the member catches up", || {
+            expect_that(cluster.node(away).status(), |status| status.revision >= revision)
+        })
+        .await;
     }
     let checks = METRICS.hash_checks.get();
     assert!(checks > checks_before, "nothing was compared");
-    until("more comparisons when all is quiet", || METRICS.hash_checks.get() > checks + 5).await;
+    until("more is compared when all is quiet", || {
+        expect_that(METRICS.hash_checks.get(), |now| *now > checks + 5)
+    })
+    .await;
     for node in cluster.running() {
         assert!(node.status().alarms.is_empty(), "{:?}", node.status().alarms);
     }

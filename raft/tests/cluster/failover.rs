@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skiff_store::{Cluster as _, Store};
+use skiff_test_support::wait::expect_that;
 
 use crate::harness::{Cluster, get, once_healthy, put, until};
 
@@ -53,13 +54,17 @@ async fn a_leader_that_is_cut_off_serves_nothing_stale() {
 
     let cut_off = cluster.node(old).clone();
     let read = tokio::spawn(async move { get(&cut_off, "k", false).await });
-    until("the old leader to notice", || cluster.node(old).status().leader == 0).await;
+    until("the old leader notices", || expect_that(cluster.node(old).status(), |status| status.leader == 0))
+        .await;
     cluster.wires.heal();
     // Either it failed while cut off or it answered after the cut was healed.
     if let Ok(value) = read.await.unwrap() {
         assert_eq!(value.as_deref(), Some("new"));
     }
-    until("the old leader to follow", || cluster.node(old).status().leader == cluster.node(new).id()).await;
+    until("the old leader follows", || {
+        expect_that(cluster.node(old).status(), |status| status.leader == cluster.node(new).id())
+    })
+    .await;
     assert_eq!(get(cluster.node(old), "k", false).await.unwrap().as_deref(), Some("new"));
     cluster.end().await;
 }
@@ -104,7 +109,10 @@ async fn a_member_that_missed_the_log_gets_a_snapshot() {
         count += 1000;
         cluster.boot(late).await;
         let revision = cluster.node(leader).status().revision;
-        until("the member to catch up", || cluster.node(late).status().revision >= revision).await;
+        until("the member catches up", || {
+            expect_that(cluster.node(late).status(), |status| status.revision >= revision)
+        })
+        .await;
     }
     for i in 0..count {
         let value = get(cluster.node(late), &format!("k{i}"), true).await.unwrap();
@@ -145,7 +153,10 @@ async fn needs_a_snapshot_after(value: &str) -> bool {
     cluster.node(leader).move_leader(id).await.unwrap();
     cluster.boot(late).await;
     let revision = cluster.node(leader).status().revision;
-    until("the member to catch up", || cluster.node(late).status().revision >= revision).await;
+    until("the member catches up", || {
+        expect_that(cluster.node(late).status(), |status| status.revision >= revision)
+    })
+    .await;
     let snapshots = cluster.wires.snapshots();
     cluster.end().await;
     snapshots > 0
@@ -164,7 +175,10 @@ async fn a_dead_learner_does_not_hold_back_the_log_of_a_sole_voter() {
     once_healthy(async || cluster.node(0).add(vec![url.clone()], true).await).await.unwrap();
     let learner = cluster.join().await;
     put(cluster.node(0), "k", "v").await.unwrap();
-    until("the learner to have it", || cluster.node(learner).status().revision >= 2).await;
+    until("the learner has it", || {
+        expect_that(cluster.node(learner).status(), |status| status.revision >= 2)
+    })
+    .await;
     cluster.crash(learner).await;
     let value = "x".repeat(50_000);
     // 100 MB in all.
@@ -184,7 +198,10 @@ async fn a_dead_learner_does_not_hold_back_the_log_of_a_sole_voter() {
     assert!(is_cut(), "the log still has {} bytes", cluster.disk(0).used());
     cluster.boot(learner).await;
     let revision = cluster.node(0).status().revision;
-    until("the learner to catch up", || cluster.node(learner).status().revision >= revision).await;
+    until("the learner catches up", || {
+        expect_that(cluster.node(learner).status(), |status| status.revision >= revision)
+    })
+    .await;
     assert!(cluster.wires.snapshots() > 0);
     cluster.end().await;
 }

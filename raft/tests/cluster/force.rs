@@ -3,6 +3,7 @@
 use skiff_raft::disk::Fault;
 use skiff_raft::node::End;
 use skiff_store::{Cluster as _, Store};
+use skiff_test_support::wait::{expect_eq, expect_that};
 
 use crate::harness::{Cluster, get, once_healthy, put, until};
 
@@ -58,21 +59,28 @@ async fn a_survivor_goes_on_alone_and_grows_again() {
     }
     let revision = cluster.node(2).status().revision;
     for index in &fresh {
-        until("the new member to catch up", || cluster.node(*index).status().revision >= revision).await;
-        until("its vote", || !cluster.node(*index).status().is_learner).await;
+        until("the new member catches up", || {
+            expect_that(cluster.node(*index).status(), |status| status.revision >= revision)
+        })
+        .await;
+        until("it has a vote", || expect_that(cluster.node(*index).status(), |status| !status.is_learner))
+            .await;
         assert!(get(cluster.node(*index), "k0", false).await.unwrap().is_some());
     }
     // Nor does the forgotten flag throw out who joined since.
     cluster.crash(2).await;
     cluster.boot(2).await;
     let members = || futures::executor::block_on(cluster.node(2).members(false)).unwrap().len();
-    until("all three members", || members() == 3).await;
+    until("all three members are listed", || expect_eq(members(), 3)).await;
     put(cluster.node(2), "three again", "v").await.unwrap();
 
     // A lost member that comes back is told that it is out, also by those who joined later.
     cluster.boot(0).await;
     let ended = cluster.node(0).ended();
-    until("the old member to end", || matches!(*ended.borrow(), Some(End::Removed))).await;
+    until("the old member ends", || {
+        expect_that(ended.borrow().clone(), |end| matches!(end, Some(End::Removed)))
+    })
+    .await;
     cluster.end().await;
 }
 
@@ -85,7 +93,7 @@ async fn a_start_without_the_flag_arms_it_again() {
     cluster.published().await;
     once_healthy(async || cluster.node(2).add(vec![url.clone()], false).await).await.unwrap();
     let second = cluster.join().await;
-    until("its vote", || !cluster.node(second).status().is_learner).await;
+    until("it has a vote", || expect_that(cluster.node(second).status(), |status| !status.is_learner)).await;
     cluster.stop(2).await;
     cluster.members[2].config.force_new_cluster = false;
     cluster.boot(2).await;

@@ -3,6 +3,7 @@
 use skiff_raft::disk::Fault;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{ApiError, Cluster as _, Error, NodeError, Store, StoreExt};
+use skiff_test_support::wait::{ensure, expect_eq, expect_that};
 
 use crate::harness::{Cluster, get, put, until};
 
@@ -18,7 +19,8 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     let leader = cluster.leader().await;
     let late = (leader + 1) % 3;
     put(cluster.node(leader), "before", "v").await.unwrap();
-    until("the member to have it", || cluster.node(late).status().revision >= 2).await;
+    until("the member has it", || expect_that(cluster.node(late).status(), |status| status.revision >= 2))
+        .await;
     cluster.stop(late).await;
     for i in 0..1000 {
         put(cluster.node(leader), &format!("k{i}"), "some value that takes some space").await.unwrap();
@@ -26,8 +28,10 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     cluster.set_full(late, true);
     cluster.boot(late).await;
     let node = cluster.node(late).clone();
-    until("the member to say what it lacks", || {
-        node.status().errors.iter().any(|error| error.contains("failed to write the"))
+    until("the member says what it lacks", || {
+        expect_that(node.status().errors, |errors| {
+            errors.iter().any(|error| error.contains("failed to write the"))
+        })
     })
     .await;
     assert!(node.ended().borrow().is_none(), "it stays up");
@@ -40,7 +44,7 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     cluster.set_full(late, false);
     put(&others, "after", "v").await.unwrap();
     let revision = others.status().revision;
-    until("the member to catch up", || node.status().revision >= revision).await;
+    until("the member catches up", || expect_that(node.status(), |status| status.revision >= revision)).await;
     assert!(node.status().errors.is_empty(), "{:?}", node.status().errors);
     let request = pb::HashKvRequest { revision };
     let hashes = (node.hash_kv(request).await.unwrap().hash, others.hash_kv(request).await.unwrap().hash);
@@ -62,7 +66,7 @@ async fn too_few_members_with_room_refuse_writes() {
         cluster.boot(index).await;
     }
     let node = cluster.node(2).clone();
-    until("both alarms", || node.status().alarms.len() == 2).await;
+    until("both alarms are raised", || expect_that(node.status(), |status| status.alarms.len() == 2)).await;
     let refused = put(&node, "refused", "v").await;
     assert!(matches!(refused, Err(Error::Api(ApiError::NoSpace))), "{refused:?}");
     cluster.end().await;
@@ -78,7 +82,9 @@ async fn a_server_is_not_removed_where_the_rest_would_lack_room() {
     (0..3).for_each(|index| cluster.node(index).allow_early_reconfiguration());
     let (node, full) = (cluster.node(0).clone(), cluster.node(2).clone());
     until("it is full, and follows", || {
-        !full.status().errors.is_empty() && ![0, full.id()].contains(&full.status().leader)
+        expect_that(full.status(), |status| {
+            !status.errors.is_empty() && ![0, full.id()].contains(&status.leader)
+        })
     })
     .await;
     put(&full, "k", "v").await.unwrap();
@@ -108,13 +114,13 @@ async fn a_full_leader_hands_over_to_one_with_room() {
         let _ = cluster.node(leader).move_leader(cluster.node(full[0]).id()).await;
     }
     let leads = |index: &usize| cluster.node(*index).status().leader == cluster.node(*index).id();
-    let mut leader = None;
-    until("one with room to lead", || {
-        leader = (0..5).find(leads).filter(|index| !full.contains(index));
-        leader.is_some()
+    let leader = until("one with room leads", || {
+        let leader = (0..5).find(leads);
+        leader
+            .filter(|index| !full.contains(index))
+            .ok_or_else(|| format!("{leader:?} leads, {full:?} are full"))
     })
     .await;
-    let leader = leader.expect("just found");
     put(cluster.node(leader), "k", "v").await.unwrap();
     assert!(cluster.node(leader).status().alarms.is_empty());
     cluster.end().await;
@@ -183,14 +189,16 @@ async fn restart_with_reserve(cluster: &mut Cluster, reserve: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_alarm_of_a_full_disk_ends_by_itself_after_a_restart() {
     let mut cluster = Cluster::start_tuned(1, |config| config.disk_reserve = 1 << 60).await;
-    until("the alarm", || cluster.node(0).status().alarms.len() == 1).await;
+    until("the alarm is raised", || expect_that(cluster.node(0).status(), |status| status.alarms.len() == 1))
+        .await;
     assert_eq!(cluster.node(0).storage_fault(), None, "a full disk fails no liveness probe");
     restart_with_reserve(&mut cluster, 1 << 60).await;
     let refused = put(cluster.node(0), "k", "v").await;
     assert!(matches!(refused, Err(Error::Api(ApiError::NoSpace))), "{refused:?}");
     restart_with_reserve(&mut cluster, 1).await;
     get(cluster.node(0), "k", false).await.unwrap();
-    until("the alarm to end", || cluster.node(0).status().alarms.is_empty()).await;
+    until("the alarm ends", || expect_that(cluster.node(0).status(), |status| status.alarms.is_empty()))
+        .await;
     put(cluster.node(0), "k", "v").await.unwrap();
     cluster.end().await;
 }
@@ -214,7 +222,8 @@ async fn an_operators_alarm_outlasts_a_full_disk() {
             cluster.boot(index).await;
         }
         let alarms = || cluster.node(2).status().alarms.into_iter().map(|alarm| alarm.member_id);
-        until("the other member's alarm to change", || alarms().eq(expected.iter().copied())).await;
+        until("the other member's alarm changes", || expect_eq(alarms().collect::<Vec<_>>(), &expected[..]))
+            .await;
     }
     cluster.end().await;
 }
@@ -227,7 +236,7 @@ async fn a_leader_whose_log_fails_says_why_and_raises_no_alarm() {
     cluster.disk(failing).inject(Fault::FailSyncs(u32::MAX));
     // Whatever comes of it: the others may commit it alone.
     let _ = put(&node, "k", "v").await;
-    until("the fault", || node.storage_fault().is_some()).await;
+    until("there is a fault", || expect_that(node.storage_fault(), Option::is_some)).await;
     let errors = node.status().errors;
     assert!(errors.iter().any(|error| error.contains("failed to write the log")), "{errors:?}");
     let leader = cluster.node(cluster.leader_other_than(Some(failing)).await).clone();
@@ -235,7 +244,12 @@ async fn a_leader_whose_log_fails_says_why_and_raises_no_alarm() {
     assert!(leader.status().alarms.is_empty());
 
     cluster.disk(failing).clear_faults();
-    until("it to go on", || node.storage_fault().is_none() && node.status().revision >= revision).await;
+    until("it goes on", || {
+        expect_that((node.storage_fault(), node.status().revision), |(fault, at)| {
+            fault.is_none() && *at >= revision
+        })
+    })
+    .await;
     cluster.end().await;
 }
 
@@ -259,7 +273,7 @@ async fn a_fatal_error_of_raft_keeps_its_reason() {
     let segment = cluster.members[leader].config.data_dir.join("member/wal/0000000000000001.wal");
     assert!(cluster.disk(leader).flip_bit(&segment, 450_000, 0));
     // The member stays away: an attempt that was read before the damage must not reach it.
-    until("the leader to end", || node.ended().borrow().is_some()).await;
+    until("the leader ends", || ensure(node.ended().borrow().is_some(), "it runs")).await;
     let told = [
         format!("{:?}", *node.ended().borrow()),
         node.status().errors.join(" "),

@@ -19,6 +19,7 @@ use skiff_store::engine::Engine;
 use skiff_store::engine::mem::MemEngine;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{Error, Result, Store, StoreExt};
+use skiff_test_support::wait::{Poll, ensure};
 
 use crate::net::{Endpoint, Wires};
 
@@ -144,7 +145,7 @@ impl Cluster {
     pub(crate) async fn fail_boot(&mut self, index: usize) {
         let disk = self.disk(index).clone();
         let mut starting = Box::pin(self.booting(index));
-        let dark = until("the power to go, or a start", || !disk.has_power());
+        let dark = until("the power goes, or it starts", || ensure(!disk.has_power(), "it has power"));
         match futures::future::select(&mut starting, Box::pin(dark)).await {
             futures::future::Either::Left((Ok(node), _)) => {
                 drop(starting);
@@ -232,24 +233,22 @@ impl Cluster {
 
     /// The leader that the running members other than `except` agree on.
     pub(crate) async fn leader_other_than(&self, except: Option<usize>) -> usize {
-        let mut found = None;
-        until("a leader", || {
+        until("there is a leader", || {
             let mut votes: BTreeMap<u64, usize> = BTreeMap::new();
             let members = self.members.iter().enumerate().filter(|(i, _)| Some(*i) != except);
             for node in members.filter_map(|(_, member)| member.node.as_ref()) {
                 *votes.entry(node.status().leader).or_default() += 1;
             }
-            found = self.members.iter().enumerate().position(|(index, member)| {
+            let found = self.members.iter().enumerate().position(|(index, member)| {
                 Some(index) != except
                     && member.node.as_ref().is_some_and(|node| {
                         node.status().leader == node.id()
                             && votes.get(&node.id()).is_some_and(|count| *count > self.members.len() / 2)
                     })
             });
-            found.is_some()
+            found.ok_or_else(|| format!("the votes for each leader are {votes:?}"))
         })
-        .await;
-        found.expect("just found")
+        .await
     }
 
     /// Waits until all running members have published their names.
@@ -295,13 +294,8 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
 }
 
 /// Waits until a condition holds.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(PATIENCE, async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "waited in vain for {what}");
+pub(crate) async fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    Poll::new(PATIENCE, Duration::from_millis(10)).until_send(what, || std::future::ready(attempt())).await
 }
 
 pub(crate) async fn put(node: &Node, key: &str, value: &str) -> Result<i64> {

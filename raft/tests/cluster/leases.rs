@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use skiff_store::StoreExt;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_test_support::wait::{Poll, expect_eq, expect_that};
 
 use crate::harness::{Cluster, get, put, until};
 
@@ -34,12 +35,11 @@ async fn leases_expire_and_are_renewed_through_any_member() {
     let raised = cluster.node(leader).lease_time_to_live(pb::LeaseTimeToLiveRequest { id: 1, keys: false });
     assert_eq!(raised.await.unwrap().granted_ttl, 3);
     let node = cluster.node(follower).clone();
-    let gone = tokio::time::timeout(crate::harness::PATIENCE, async {
-        while get(&node, "lease-1", false).await.unwrap().is_some() {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-    });
-    gone.await.expect("the lease expires");
+    Poll::new(crate::harness::PATIENCE, std::time::Duration::from_millis(50))
+        .until_async("the lease expires", async || {
+            expect_that(get(&node, "lease-1", false).await.unwrap(), Option::is_none)
+        })
+        .await;
     assert!(get(&node, "lease-2", false).await.unwrap().is_some());
     let renewed = node.lease_keep_alive(pb::LeaseKeepAliveRequest { id: 1 }).await.unwrap();
     assert_eq!(renewed.ttl, 0);
@@ -68,6 +68,6 @@ async fn a_lease_survives_a_change_of_leader_and_expires_after_it() {
     }
     assert!(gone, "the lease never expired");
     assert!(get(&node, "other", false).await.unwrap().is_some());
-    until("a running member", || cluster.running().count() == 2).await;
+    until("two members run", || expect_eq(cluster.running().count(), 2)).await;
     cluster.end().await;
 }

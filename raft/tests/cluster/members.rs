@@ -3,6 +3,7 @@
 use skiff_raft::node::{End, InitialState};
 use skiff_store::pb::etcdserverpb::DowngradeRequest;
 use skiff_store::{ApiError, Cluster as _, Error, NodeError, Store};
+use skiff_test_support::wait::{expect_eq, expect_that};
 
 use crate::harness::{Cluster, get, once_healthy, put, until};
 
@@ -15,7 +16,10 @@ async fn members_know_each_other() {
     assert_eq!(members.len(), 3);
     assert!(members.is_sorted_by_key(|member| member.id));
     assert!(members.iter().all(|m| !m.is_learner && m.client_ur_ls.len() == 1 && m.peer_ur_ls.len() == 1));
-    until("a cluster version", || node.status().cluster_version == "3.6.0").await;
+    until("there is a cluster version", || {
+        expect_that(node.status(), |status| status.cluster_version == "3.6.0")
+    })
+    .await;
     cluster.end().await;
 }
 
@@ -24,19 +28,20 @@ async fn members_know_each_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_clusters_version_rises_with_the_last_member() {
     let mut cluster = Cluster::start_tuned(3, |config| config.version = "3.6.6".into()).await;
-    let are =
-        |cluster: &Cluster, version| cluster.running().all(|node| node.status().cluster_version == version);
-    until("a cluster version", || are(&cluster, "3.6.0")).await;
+    let are = |cluster: &Cluster, version: &str| {
+        cluster.running().try_for_each(|node| expect_eq(node.status().cluster_version, version))
+    };
+    until("there is a cluster version", || are(&cluster, "3.6.0")).await;
     put(cluster.node(0), "k", "v").await.unwrap();
     for index in 0..3 {
-        assert!(are(&cluster, "3.6.0"));
+        are(&cluster, "3.6.0").unwrap();
         cluster.stop(index).await;
         cluster.members[index].config.version = "3.7.0".into();
         cluster.boot(index).await;
         cluster.leader().await;
         assert_eq!(get(cluster.node(index), "k", false).await.unwrap().as_deref(), Some("v"));
     }
-    until("the newer version", || are(&cluster, "3.7.0")).await;
+    until("all have the newer version", || are(&cluster, "3.7.0")).await;
     assert!(cluster.running().all(|node| node.status().storage_version == "3.7.0"));
     let ask = async |version: &str| {
         let validate = DowngradeRequest { version: version.to_owned(), ..Default::default() };
@@ -72,15 +77,22 @@ async fn a_learner_joins_catches_up_and_is_promoted() {
 
     let learner = cluster.join().await;
     assert_eq!(cluster.node(learner).id(), added.id);
-    until("the learner to catch up", || cluster.node(learner).status().revision >= 51).await;
-    until("the learner to know what it is", || cluster.node(learner).status().is_learner).await;
+    until("the learner catches up", || {
+        expect_that(cluster.node(learner).status(), |status| status.revision >= 51)
+    })
+    .await;
+    until("the learner knows what it is", || {
+        expect_that(cluster.node(learner).status(), |status| status.is_learner)
+    })
+    .await;
     assert_eq!(get(cluster.node(learner), "k0", true).await.unwrap().as_deref(), Some("v"));
     let refused = get(cluster.node(learner), "k0", false).await;
     assert!(matches!(refused, Err(Error::Node(NodeError::NotSupportedForLearner))), "{refused:?}");
 
     let members = cluster.node((leader + 1) % 3).promote(added.id).await.unwrap();
     assert!(members.iter().all(|member| !member.is_learner));
-    until("the member to notice", || !cluster.node(learner).status().is_learner).await;
+    until("the member notices", || expect_that(cluster.node(learner).status(), |status| !status.is_learner))
+        .await;
     put(cluster.node(learner), "from-the-new", "v").await.unwrap();
     let voter = cluster.node(leader).promote(added.id).await;
     assert!(matches!(voter, Err(Error::Api(ApiError::MemberNotLearner))), "{voter:?}");
@@ -119,9 +131,11 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
             put(cluster.node(0), "while-waiting", "v").await.unwrap();
         }
         let index = cluster.join().await;
-        until("the member to publish", || {
+        until("the member publishes", || {
             let members = futures::executor::block_on(cluster.node(0).members(false)).unwrap();
-            members.iter().filter(|member| !member.name.is_empty()).count() == size
+            expect_that(members, |members| {
+                members.iter().filter(|member| !member.name.is_empty()).count() == size
+            })
         })
         .await;
         assert_eq!(get(cluster.node(index), "k", false).await.unwrap().as_deref(), Some("v"));
@@ -135,7 +149,10 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
     let gone = cluster.node(leader).remove(id).await;
     assert!(matches!(gone, Err(Error::Api(ApiError::MemberNotFound))), "{gone:?}");
     let ended = cluster.node(leaves).ended();
-    until("the removed member to end", || matches!(*ended.borrow(), Some(End::Removed))).await;
+    until("the removed member ends", || {
+        expect_that(ended.borrow().clone(), |end| matches!(end, Some(End::Removed)))
+    })
+    .await;
     let error = put(cluster.node(leaves), "k", "v").await;
     assert!(error.is_err());
     // Its data directory does not start again.
@@ -182,9 +199,9 @@ async fn a_member_that_lost_its_data_elects_nobody() {
     cluster.published().await;
     let leader = cluster.leader().await;
     let (lost, lagging) = ((leader + 1) % 3, (leader + 2) % 3);
-    until("all names everywhere", || {
+    until("all names are everywhere", || {
         let members = futures::executor::block_on(cluster.node(lagging).members(false)).unwrap();
-        members.iter().all(|member| !member.name.is_empty())
+        expect_that(members, |members| members.iter().all(|member| !member.name.is_empty()))
     })
     .await;
     cluster.stop(lagging).await;
@@ -257,9 +274,13 @@ async fn idle_members_ask_nothing() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.published().await;
-    until("the version to be decided", || !cluster.node(leader).status().cluster_version.is_empty()).await;
+    until("the version is decided", || {
+        expect_that(cluster.node(leader).status(), |status| !status.cluster_version.is_empty())
+    })
+    .await;
     let (begun, asked) = cluster.wires.traffic();
-    until("some heartbeats", || cluster.wires.traffic().0 >= begun + 60).await;
+    until("some heartbeats are sent", || expect_that(cluster.wires.traffic().0, |sent| *sent >= begun + 60))
+        .await;
     let asked = cluster.wires.traffic().1 - asked;
     assert!(asked <= 12, "{asked} questions during 60 heartbeats");
     cluster.end().await;

@@ -5,6 +5,7 @@ use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::skiff::v1::auth_change::Change;
 use skiff_store::pb::skiff::v1::{AuthChange, Authenticate, UserAdd};
 use skiff_store::{ApiError, Cluster as _, Error, Store, StoreExt, Write};
+use skiff_test_support::wait::expect_that;
 
 use crate::harness::{Cluster, once_healthy, put, until};
 
@@ -66,7 +67,8 @@ async fn a_token_dropped_while_a_member_was_away_does_not_count_after_a_snapshot
         let revision = node.status().revision;
         assert_eq!(away.resolve_token(&dropped).await.unwrap().user, "u", "it has not heard of it");
         cluster.wires.heal();
-        until("the member to catch up", || away.status().revision >= revision).await;
+        until("the member catches up", || expect_that(away.status(), |status| status.revision >= revision))
+            .await;
         let refused = away.resolve_token(&dropped).await;
         assert!(matches!(refused, Err(Error::Api(ApiError::InvalidAuthToken))), "{refused:?}");
         let there = node.resolve_token(&kept).await.expect("the others keep what counts");
@@ -101,9 +103,15 @@ async fn a_learner_has_the_leaders_hashes() {
     for round in 1..3 {
         write_much(cluster.node(0), round).await;
         let revision = cluster.node(0).status().revision;
-        until("the learner to catch up", || cluster.node(learner).status().revision >= revision).await;
+        until("the learner catches up", || {
+            expect_that(cluster.node(learner).status(), |status| status.revision >= revision)
+        })
+        .await;
         // Another task tells it, which may come after the state.
-        until("the learner to know what it is", || cluster.node(learner).status().is_learner).await;
+        until("the learner knows what it is", || {
+            expect_that(cluster.node(learner).status(), |status| status.is_learner)
+        })
+        .await;
         for at in [0, revision, revision - 50] {
             let ask = || pb::HashKvRequest { revision: at };
             let here = cluster.node(learner).hash_kv(ask()).await.unwrap();

@@ -8,11 +8,12 @@ mod membership;
 mod server;
 mod snapshot;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_store::StoreExt;
 use skiff_store::error::Result;
 use skiff_store::pb::etcdserverpb::{HashKvRequest, PutRequest, RangeRequest};
+use skiff_test_support::wait::Poll;
 
 use member::Member;
 
@@ -20,18 +21,8 @@ use member::Member;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Repeats an attempt until it gives something or the deadline has passed.
-async fn eventually<T, F: Future<Output = Result<T, String>>>(
-    what: &str,
-    mut attempt: impl FnMut() -> F,
-) -> T {
-    let start = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(error) if start.elapsed() > DEADLINE => panic!("{what}: {error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-        }
-    }
+async fn eventually<T, F: Future<Output = Result<T, String>>>(what: &str, attempt: impl FnMut() -> F) -> T {
+    Poll::new(DEADLINE, Duration::from_millis(10)).until_send(what, attempt).await
 }
 
 fn put_request(key: &str, value: impl Into<bytes::Bytes>) -> PutRequest {

@@ -10,10 +10,11 @@ mod snapshot;
 mod tls;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_raft::transport::{Transport, TransportConfig, TransportOptions};
 use skiff_raft::types::{Entry, MemberNode, Payload, Proposal, Vote, log_id};
+use skiff_test_support::wait::Poll;
 
 use handler::Handler;
 use server::Server;
@@ -67,12 +68,7 @@ where
     E: std::fmt::Debug,
     F: Future<Output = Result<T, E>>,
 {
-    let start = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(error) if start.elapsed() > DEADLINE => panic!("{what}: {error:?}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
-    }
+    Poll::new(DEADLINE, Duration::from_millis(5))
+        .until_async(what, async || attempt().await.map_err(|error| format!("{error:?}")))
+        .await
 }

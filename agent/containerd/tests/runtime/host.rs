@@ -4,9 +4,10 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_containerd::Config;
+use skiff_test_support::wait::Poll;
 
 /// Set inside the namespaces, to the host's cgroup parent.
 const INSIDE: &str = "SKIFF_TEST_CGROUP";
@@ -73,10 +74,6 @@ pub(crate) fn sh(script: &str) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
-pub(crate) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !condition().await {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+pub(crate) async fn wait_until<T>(what: &str, attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    Poll::new(Duration::from_secs(120), Duration::from_millis(50)).until_async(what, attempt).await
 }

@@ -11,6 +11,7 @@ use host::{sh, wait_until};
 use skiff_containerd::{Config, Containerd, Error};
 use skiff_cri::{Cri, pb};
 use skiff_network::PodNetwork;
+use skiff_test_support::wait::{ensure, expect_eq, expect_that};
 
 async fn start(config: &Config) -> Containerd {
     let containerd = Containerd::start(config.clone()).await.unwrap_or_else(|error| panic!("{error}"));
@@ -47,7 +48,8 @@ async fn set_up_network(containerd: &Containerd, pod_cidrs: &[&str]) -> PodNetwo
     let network = PodNetwork::set_up(&config).await.unwrap();
     let is_ready = |condition: &pb::RuntimeCondition| condition.r#type == "NetworkReady" && condition.status;
     wait_until("the network is ready", async || {
-        containerd.cri().status().await.unwrap().status.unwrap().conditions.iter().any(is_ready)
+        let conditions = containerd.cri().status().await.unwrap().status.unwrap().conditions;
+        expect_that(conditions, |conditions| conditions.iter().any(is_ready))
     })
     .await;
     network
@@ -80,11 +82,20 @@ async fn a_sandbox_gets_an_address_and_outlives_containerd() {
     assert!(sh("ip link show cni0").contains("mtu 1400"));
     assert!(sh("nft list table ip skiff").contains("ip saddr 10.42.0.0/24 masquerade"));
     let pause = sh("pidof pause");
-    let is_ready = async || cri.sandbox_status(&sandbox).await.is_ok_and(|status| status.state == 0);
+    let is_ready = async || {
+        expect_that(cri.sandbox_status(&sandbox).await, |status| {
+            status.as_ref().is_ok_and(|status| status.state == 0)
+        })
+        .map(drop)
+    };
 
     let killed = pid();
     sh(&format!("kill -KILL {killed}"));
-    wait_until("containerd is back", async || pid() != killed && is_ready().await).await;
+    wait_until("containerd is back", async || {
+        ensure(pid() != killed, "the killed process is listed")?;
+        is_ready().await
+    })
+    .await;
     containerd.stop().await;
     assert!(cri.version().await.is_err());
 
@@ -109,7 +120,7 @@ async fn a_sandbox_gets_an_address_and_outlives_containerd() {
     wait_until("pods get addresses of the new ranges", async || {
         let (sandbox, addresses) = run_sandbox(&cri, "second").await;
         cri.remove_sandbox(&sandbox).await.unwrap();
-        addresses == ["10.43.0.2", "fd43::2"]
+        expect_eq(addresses, ["10.43.0.2", "fd43::2"])
     })
     .await;
     assert!(
@@ -137,16 +148,25 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
     let garbage = config.images_dir().join("0-garbage.tar");
     fs::write(&garbage, vec![b'x'; 1 << 20]).unwrap();
     fs::write(&path, &whole[..whole.len() / 2]).unwrap();
-    wait_until("both have failed", async || failures.borrow().len() == 2).await;
+    wait_until("both have failed", async || {
+        expect_that(failures.borrow().clone(), |failures| failures.len() == 2)
+    })
+    .await;
     assert!(failures.borrow()[&path].starts_with("cannot read it"), "{failures:?}");
     assert!(failures.borrow()[&garbage].contains("invalid tar header"), "{failures:?}");
     fs::write(&path, &whole).unwrap();
-    wait_until("the archive has recovered", async || !failures.borrow().contains_key(&path)).await;
+    wait_until("the archive has recovered", async || {
+        expect_that(failures.borrow().clone(), |failures| !failures.contains_key(&path))
+    })
+    .await;
     for name in ["app:1", "extra.test/library/app:1"] {
         assert_eq!(is_pinned(&cri, name).await, Some(true), "{name}");
     }
     fs::remove_file(&garbage).unwrap();
-    wait_until("no failure is left", async || failures.borrow().is_empty()).await;
+    wait_until("no failure is left", async || {
+        expect_that(failures.borrow().clone(), |failures| failures.is_empty())
+    })
+    .await;
 
     // An import would set the label again.
     let label = "ctr images label docker.io/library/app:1";
@@ -154,7 +174,7 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
     containerd.stop().await;
     let containerd = start(&config).await;
     assert!(sh(&format!("{label} other=label")).contains("untouched"));
-    wait_until("CRI is reachable", async || cri.version().await.is_ok()).await;
+    wait_until("CRI is reachable", async || cri.version().await.map_err(|error| error.to_string())).await;
     cri.remove_image("app:1").await.unwrap();
     containerd.stop().await;
     let containerd = start(&config).await;
@@ -163,15 +183,18 @@ async fn archives_are_imported_pinned_skipped_and_unpinned() {
 
     cri.remove_image("app:1").await.unwrap();
     fs::write(config.images_dir().join(".wake"), "").unwrap();
-    wait_until("the image is back", async || is_pinned(&cri, "app:1").await == Some(true)).await;
+    wait_until("the image is back", async || expect_eq(is_pinned(&cri, "app:1").await, Some(true))).await;
 
     fs::remove_file(&path).unwrap();
-    wait_until("the image is unpinned", async || is_pinned(&cri, "app:1").await == Some(false)).await;
+    wait_until("the image is unpinned", async || expect_eq(is_pinned(&cri, "app:1").await, Some(false)))
+        .await;
     fs::write(config.images_dir().join("list.txt"), "\u{feff}# mine\r\napp:1\r\n").unwrap();
-    wait_until("the list has pinned it", async || is_pinned(&cri, "app:1").await == Some(true)).await;
+    wait_until("the list has pinned it", async || expect_eq(is_pinned(&cri, "app:1").await, Some(true)))
+        .await;
 
     cri.remove_image(&pause.id).await.unwrap();
-    wait_until("the sandbox image is back", async || is_pinned(&cri, &pause.id).await == Some(true)).await;
+    wait_until("the sandbox image is back", async || expect_eq(is_pinned(&cri, &pause.id).await, Some(true)))
+        .await;
 }
 
 #[tokio::test]
@@ -205,7 +228,8 @@ configs:
 "#;
     fs::write(&config.private_registry, registries).unwrap();
     let hosts = config.agent_dir.join("etc/containerd/certs.d/rules.test/hosts.toml");
-    wait_until("the mirrors are written", async || hosts.exists()).await;
+    wait_until("the mirrors are written", async || ensure(hosts.exists(), format_args!("no {hosts:?}")))
+        .await;
     for (image, path) in [
         ("any.test/a:1", "/v2/cache/a/manifests/1"),
         ("named.test/b:1", "/first/b/manifests/1"),
@@ -218,9 +242,14 @@ configs:
             cri.pull_image(pb::PullImageRequest { image: Some(spec), ..Default::default() })
                 .await
                 .unwrap_err();
-            requests
+            let is_wanted =
+                |request: &String| request.contains(path) && request.contains("Basic bWU6czNjcmV0");
+            let mut seen = Vec::new();
+            let found = requests
                 .try_iter()
-                .any(|request| request.contains(path) && request.contains("Basic bWU6czNjcmV0"))
+                .inspect(|request| seen.push(request.clone()))
+                .any(|request| is_wanted(&request));
+            ensure(found, format_args!("{seen:?}"))
         })
         .await;
     }
@@ -246,9 +275,11 @@ async fn drop_ins_are_merged_and_a_broken_one_is_the_reason_given() {
     }
     let has_handlers = async |names: &[&str]| {
         let handlers = cri.status().await.map(|status| status.runtime_handlers).unwrap_or_default();
-        names.iter().all(|name| handlers.iter().any(|handler| handler.name == *name))
+        expect_that(handlers, |handlers| {
+            names.iter().all(|name| handlers.iter().any(|handler| handler.name == *name))
+        })
     };
-    assert!(has_handlers(&["own", "runc"]).await);
+    has_handlers(&["own", "runc"]).await.unwrap();
 
     // As the installer of a runtime does it under K3s.
     let template = "{{ template \"base\" . }}\n[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.new]\n\

@@ -8,6 +8,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde_json::json;
 use skiff_kube::jiff::Timestamp;
+use skiff_test_support::wait::{ensure, expect_eq};
 
 use crate::node::{Node, pod, until, within};
 use crate::runtime;
@@ -139,7 +140,7 @@ async fn following_survives_rotation_and_a_restart_of_the_runtime_and_ends_with_
     drop(starting);
     node.runtime.lock().calls.clear();
     node.runtime_task = Some(runtime::start(&node.path("cri.sock"), node.runtime.clone()));
-    until(|| !node.runtime.lock().calls.is_empty()).await;
+    until("the runtime is called", || ensure(!node.runtime.lock().calls.is_empty(), "no call")).await;
 
     append(&node, "app-web.log", "last");
     node.runtime.lock().exited = true;
@@ -159,7 +160,7 @@ async fn followers_share_a_watch_that_goes_with_the_last_of_them() {
         append(&node, "app-web.log", "x");
         expect(&mut body, &"x\n".repeat(5 - bodies.len())).await;
     }
-    until(|| watches(&node) == 0).await;
+    until("no watch is left", || expect_eq(watches(&node), 0)).await;
 }
 
 #[tokio::test]

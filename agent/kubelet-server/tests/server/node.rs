@@ -22,6 +22,7 @@ use skiff_kube::core::Pod;
 use skiff_kube::{ByteStream, Client, Error, Object, Task};
 use skiff_kubelet_server::{Host, Options, Transport, serve_with_local_path};
 use skiff_stats::Provider;
+use skiff_test_support::wait::Poll;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::runtime;
@@ -30,13 +31,8 @@ pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), future).await.expect("timed out")
 }
 
-pub(crate) async fn until(condition: impl Fn() -> bool) {
-    within(async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+pub(crate) async fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    Poll::new(Duration::from_secs(60), Duration::from_millis(10)).until_async(what, async || attempt()).await
 }
 
 pub(crate) struct Ca(CertifiedIssuer<'static, KeyPair>);

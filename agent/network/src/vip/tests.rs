@@ -1,6 +1,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Instant;
+use std::time::Duration;
+
+use skiff_test_support::wait::{Poll, ensure, expect_contains};
 
 use super::*;
 use crate::testing::Netns;
@@ -31,12 +33,9 @@ fn has(host: &Netns, ip: &str) -> bool {
     !host.sh(&format!("ip -o address show to {ip}")).is_empty()
 }
 
-fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+#[track_caller]
+fn eventually(what: &str, attempt: impl FnMut() -> Result<(), String>) {
+    Poll::new(TIMEOUT, Duration::from_millis(50)).until_steady(what, attempt);
 }
 
 #[test]
@@ -46,7 +45,9 @@ fn the_kernel_removes_an_address_that_is_not_refreshed() {
         assert!(!add(&host, &vip(ip, None), Duration::from_millis(999)) && !has(&host, ip));
         assert!(add(&host, &vip(ip, None), Duration::MAX) && has(&host, ip));
     }
-    eventually("both expire", || FAMILIES.iter().all(|[ip, ..]| !has(&host, ip)));
+    eventually("both expire", || {
+        FAMILIES.iter().try_for_each(|[ip, ..]| ensure(!has(&host, ip), format_args!("{ip} is there")))
+    });
 }
 
 #[test]
@@ -55,7 +56,10 @@ fn it_answers_but_is_neither_a_source_nor_an_address_of_the_host() {
     for [ip, own, other] in FAMILIES {
         let vip = vip(ip, None);
         assert!(!neighbour.block_on(vip.is_in_use()));
-        eventually("it answers", || add(&host, &vip, MAX_LIFETIME) && neighbour.block_on(vip.is_in_use()));
+        eventually("it answers", || {
+            ensure(add(&host, &vip, MAX_LIFETIME), "it is not added")?;
+            ensure(neighbour.block_on(vip.is_in_use()), "the neighbour gets no answer")
+        });
         host.enter(|| {
             assert_eq!(own_address_for(vip.ip()), own.parse().ok());
             assert!(is_virtual(vip.ip()) && !is_virtual(own.parse().unwrap()));
@@ -74,7 +78,7 @@ fn an_announcement_replaces_the_entry_of_a_neighbour() {
         let interface = host.enter(|| vip.interface()).unwrap();
         host.enter(|| vip.announce(&interface)).unwrap();
         eventually(ip, || {
-            neighbour.sh(&format!("ip neighbour show {ip}")).contains(&interface.mac.to_string())
+            expect_contains(&neighbour.sh(&format!("ip neighbour show {ip}")), &interface.mac.to_string())
         });
     }
 }

@@ -252,7 +252,9 @@ fn compress_file(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::io::Read;
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
+
+    use skiff_test_support::wait::{Poll, expect_that};
 
     use super::*;
 
@@ -379,11 +381,8 @@ mod tests {
         for _ in 0..10 {
             log.write_all(&[b'x'; 90]).unwrap();
         }
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while names(dir.path()).len() != 2 {
-            assert!(Instant::now() < deadline, "{:?}", names(dir.path()));
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        Poll::new(Duration::from_secs(60), Duration::from_millis(5))
+            .until("two files are left", || expect_that(names(dir.path()), |names| names.len() == 2));
     }
 
     #[test]

@@ -2,8 +2,9 @@
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use skiff_test_support::wait::Poll;
 use skiff_tracing::otlp::pb as otlp;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -47,15 +48,12 @@ impl Collector {
 
     /// Waits for the spans with a name.
     pub(crate) async fn wait_for(&self, name: &str, count: usize) -> Vec<otlp::Span> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let found: Vec<_> = self.spans().into_iter().filter(|span| span.name == name).collect();
-            if found.len() >= count {
-                return found;
-            }
-            assert!(Instant::now() < deadline, "{} of {count} spans of {name}", found.len());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        Poll::new(TIMEOUT, Duration::from_millis(10))
+            .until_async(&format!("there are {count} spans of {name}"), async || {
+                let found: Vec<_> = self.spans().into_iter().filter(|span| span.name == name).collect();
+                if found.len() >= count { Ok(found) } else { Err(format!("found {}", found.len())) }
+            })
+            .await
     }
 }
 

@@ -43,6 +43,15 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
+    /// For a wait: the answer if it has this code, or else an error that shows it.
+    pub(crate) fn with_code(self, code: u16) -> Result<Reply, String> {
+        if self.code == code {
+            Ok(self)
+        } else {
+            Err(format!("expected {code}, found {}: {}", self.code, self.body))
+        }
+    }
+
     /// The body of a request that must have succeeded.
     #[track_caller]
     pub(crate) fn good(self) -> Value {

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 use skiff_apiserver::Config;
 use skiff_kube::{Lister, Loopback, ObjectKey};
+use skiff_test_support::wait::expect_that;
 
 use crate::client::{Reply, Server, text};
 use crate::webhooks::program;
@@ -493,8 +494,8 @@ async fn an_update_without_a_change_migrates_to_the_storage_version_once() {
     server.run();
     server.post(DEFINITIONS, definition()).await.good();
     let train = json!({ "apiVersion": "example.com/v1", "kind": "Train", "metadata": { "name": "a" }, "spec": { "line": "S1" } });
-    let created = crate::node::eventually(async || {
-        Some(server.post(TRAINS, train.clone()).await).filter(|reply| reply.code == 201)
+    let created = crate::node::eventually("the train is created", async || {
+        server.post(TRAINS, train.clone()).await.with_code(201)
     })
     .await;
     let path = format!("{TRAINS}/a");
@@ -504,7 +505,9 @@ async fn an_update_without_a_change_migrates_to_the_storage_version_once() {
     (versions[0]["storage"], versions[1]["storage"]) = (json!(false), json!(true));
     let patch = json!({ "spec": { "versions": versions } }).to_string();
     server.patch(&format!("{DEFINITIONS}/trains.example.com"), "merge-patch+json", &patch).await.good();
-    let migrated =
-        crate::node::eventually(async || Some(touch().await).filter(|now| *now != created.body)).await;
+    let migrated = crate::node::eventually("the train is migrated", async || {
+        expect_that(touch().await, |now| *now != created.body)
+    })
+    .await;
     assert_eq!(touch().await, migrated);
 }

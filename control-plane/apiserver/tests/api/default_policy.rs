@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use skiff_apiserver::auth::Rule;
 use skiff_apiserver::object::text;
+use skiff_test_support::wait::expect_that;
 
 use crate::client::Server;
 use crate::identities::cluster::{Cluster, file, read};
@@ -98,8 +99,9 @@ async fn the_default_policy_is_upstreams() {
     if cluster.is_real() {
         // The aggregation controller fills `admin` last.
         let aggregated = ["clusterroles//admin", "get", "pods"].map(str::to_owned);
-        let facts =
-            eventually(async || Some(facts(&cluster).await).filter(|facts| facts.contains(&aggregated)));
+        let facts = eventually("the roles are aggregated", async || {
+            expect_that(facts(&cluster).await, |facts| facts.contains(&aggregated))
+        });
         return std::fs::write(file(RECORDING), format(&facts.await)).unwrap();
     }
     let (actual, mut expected) = (facts(&cluster).await, BTreeSet::new());

@@ -11,6 +11,7 @@ use skiff_apiserver::error::{Error, Result};
 use skiff_apiserver::rest::{Item, Predicate, Storage, TableColumn};
 use skiff_kube::core::ConfigMap;
 use skiff_kube::{KubeletClient, Lister, Loopback, Method, ObjectKey, Request};
+use skiff_test_support::wait::expect_that;
 
 use crate::audits::Kept;
 use crate::client::{Reply, Server, text};
@@ -73,7 +74,7 @@ impl Storage for Shadows {
 }
 
 async fn wait_for_code(server: &Server, path: &str, code: u16) {
-    eventually(async || (server.get(path).await.code == code).then_some(())).await;
+    eventually(&format!("{path} answers {code}"), async || server.get(path).await.with_code(code)).await;
 }
 
 /// Installs the API and its APIService, and creates the ConfigMaps `a` and `bc` with the label `app`.
@@ -178,7 +179,9 @@ async fn its_requests_are_authorized_and_audited() {
     let _storage = install(&server).await;
     let jane = server.call("GET", SHADOWS, &["x-test-certificate: jane"], Bytes::new()).await;
     assert!(jane.bad().2.starts_with("shadows.extra.example.com is forbidden"), "{}", jane.body);
-    let event = eventually(async || log.take().pop()).await;
+    let event =
+        eventually("an event is logged", async || log.take().pop().ok_or_else(|| "no event".to_owned()))
+            .await;
     assert_eq!([text(&event, "/verb"), text(&event, "/objectRef/resource")], ["list", "shadows"]);
     assert_eq!(event["responseStatus"]["code"], 403);
 }
@@ -194,8 +197,11 @@ async fn its_api_service_decides_who_serves_it() {
         let patch = json!({ "spec": { "service": service } }).to_string();
         server.patch(API_SERVICE, "merge-patch+json", &patch).await.good();
         wait_for_code(&server, SHADOWS, code).await;
-        let has_reason = |reply: Reply| reply.body["status"]["conditions"][0]["reason"] == reason;
-        eventually(async || has_reason(server.get(API_SERVICE).await).then_some(())).await;
+        let has_reason = |reply: &Reply| reply.body["status"]["conditions"][0]["reason"] == reason;
+        eventually(&format!("the reason is {reason}"), async || {
+            expect_that(server.get(API_SERVICE).await, has_reason)
+        })
+        .await;
     }
     drop(storage);
     assert_eq!(server.get(SHADOWS).await.code, 503);

@@ -16,13 +16,15 @@ async fn a_server_publishes_its_identity_flags_and_schemas() {
     config.flags = vec![("a".to_owned(), "b".to_owned())];
     let server = Server::with_config(config).await;
     tokio::spawn(server.api.clone().publish_identity("host".to_owned()));
-    let found = async |path: &str| Some(server.get(path).await).filter(|reply| reply.code == 200);
+    let found = async |path: &str| server.get(path).await.with_code(200);
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
     let path = format!("{leases}/apiserver-dd6egxogzxmivwqge6rcnj6rwi");
-    let lease = eventually(async || found(&path).await).await.body;
+    let lease = eventually("the Lease is there", async || found(&path).await).await.body;
     assert_eq!(lease["metadata"]["labels"]["apiserver.kubernetes.io/identity"], "kube-apiserver");
-    let info =
-        eventually(async || found("/api/v1/namespaces/kube-public/configmaps/cluster-info").await).await;
+    let info = eventually("cluster-info is there", async || {
+        found("/api/v1/namespaces/kube-public/configmaps/cluster-info").await
+    })
+    .await;
     assert!(text(&info.body, "/data/kubeconfig").contains("server: https://127.0.0.1:6443"));
 
     assert!(text(&server.get("/flagz").await.good(), "").ends_with("\na=b\n"));

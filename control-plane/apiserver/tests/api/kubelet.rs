@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skiff_test_support::wait::expect_that;
 
 use crate::client::{Reply, Server, text};
 use crate::node::{ADMIN, PODS, eventually};
@@ -38,9 +39,8 @@ async fn start() -> (Server, Value) {
         )
         .await
         .good();
-    let pod = eventually(async || {
-        Some(as_node(&server, "GET", &format!("{PODS}/p"), Value::Null).await)
-            .filter(|reply| reply.code == 200)
+    let pod = eventually("the node reads its pod", async || {
+        as_node(&server, "GET", &format!("{PODS}/p"), Value::Null).await.with_code(200)
     });
     let pod = pod.await.body;
     (server, pod)
@@ -186,10 +186,12 @@ async fn a_resize_changes_cpu_and_memory_within_the_limits_of_the_namespace() {
     {
         let patch =
             json!({ "spec": { "containers": [{ "name": "c", "resources": { "limits": { "cpu": cpu } } }] } });
-        eventually(async || {
+        eventually(&format!("the resize is refused with {why:?}"), async || {
             let reply =
                 server.patch(&format!("{PODS}/p/resize?dryRun=All"), STRATEGIC, &patch.to_string()).await;
-            reply.body["message"].as_str()?.contains(why).then_some(())
+            expect_that(reply.body, |body| {
+                body["message"].as_str().is_some_and(|message| message.contains(why))
+            })
         })
         .await;
     }

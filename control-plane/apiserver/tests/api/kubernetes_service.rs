@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use skiff_apiserver::Config;
 use skiff_store::StoreExt;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_test_support::wait::expect_that;
 use tokio::sync::watch;
 
 use crate::client::Server;
@@ -22,7 +23,8 @@ async fn listed(server: &Server) -> [Value; 2] {
 }
 
 async fn wait_for(server: &Server, addresses: &[&str]) {
-    eventually(async || listed(server).await.iter().all(|list| *list == json!(addresses)).then_some(()))
+    let are_wanted = |lists: &[Value; 2]| lists.iter().all(|list| *list == json!(addresses));
+    eventually(&format!("{addresses:?} are listed"), async || expect_that(listed(server).await, are_wanted))
         .await;
 }
 

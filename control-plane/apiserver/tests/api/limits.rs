@@ -13,6 +13,7 @@ use skiff_apiserver::storage::Keys;
 use skiff_schema::{Schemas, protobuf};
 use skiff_store::StoreExt;
 use skiff_store::pb::etcdserverpb::{PutRequest, RangeRequest};
+use skiff_test_support::wait::{Poll, expect_that};
 use tower_service::Service;
 
 use crate::client::{Server, text};
@@ -30,12 +31,12 @@ pub(crate) async fn store(server: &Server, key: &str, value: impl Into<Bytes>) {
 
 /// Waits until a list has a warning, or has none.
 async fn until_warned(server: &Server, path: &str, warned: bool) {
-    let wait = async {
-        while server.get(path).await.headers.contains_key("warning") != warned {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
+    let what = format!("{path} has {} warning", if warned { "a" } else { "no" });
+    Poll::new(Duration::from_secs(60), Duration::from_millis(10))
+        .until_async(&what, async || {
+            expect_that(server.get(path).await.headers, |headers| headers.contains_key("warning") == warned)
+        })
+        .await;
 }
 
 /// Pods need it, and no controller runs here.

@@ -23,6 +23,7 @@ use rustls::{RootCertStore, ServerConfig};
 use serde_json::{Value, json};
 use skiff_apiserver::egress::{Connection, KubeletCredentials, NodeDialer};
 use skiff_streaming::spdy::{self, Frame};
+use skiff_test_support::wait::Poll;
 use tokio::net::TcpStream;
 use tokio_util::codec::{FramedRead, FramedWrite};
 
@@ -137,10 +138,8 @@ pub(crate) async fn set_ip(server: &Server, pod: &str, ip: &str) {
 }
 
 /// Asks again until a cache has caught up.
-pub(crate) async fn eventually<T>(attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    skiff_test_support::wait::Poll { timeout: LONG, interval: Duration::from_millis(10) }
-        .until_some(attempt)
-        .await
+pub(crate) async fn eventually<T>(what: &str, attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    Poll::new(LONG, Duration::from_millis(10)).until_async(what, attempt).await
 }
 
 fn kubelet(mut request: Request) -> Response {

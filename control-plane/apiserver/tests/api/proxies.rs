@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use serde_json::{Map, Value, json};
+use skiff_test_support::wait::expect_that;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -156,7 +157,7 @@ async fn services_and_nodes_are_proxied() {
     service(&server, "s", address).await;
     for name in ["https:s:web", "https:s:443"] {
         let path = format!("{SERVICES}/{name}/proxy/a");
-        let seen = eventually(async || Some(server.get(&path).await).filter(|reply| reply.code == 200)).await;
+        let seen = eventually("the proxy answers", async || server.get(&path).await.with_code(200)).await;
         assert_eq!(seen.body["request"], "GET /a");
     }
     for (name, message) in [
@@ -202,10 +203,12 @@ async fn a_webhook_behind_a_service_is_reached_through_its_node_or_else_directly
             "rules": [{ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"] }],
         });
         server.post(path, json!({ "metadata": { "name": "a" }, "webhooks": [webhook] })).await.good();
-        eventually(async || {
+        eventually(&format!("a refusal ends with {expected:?}"), async || {
             let map = json!({ "metadata": { "generateName": "m" } });
             let reply = server.post("/api/v1/namespaces/default/configmaps", map).await;
-            reply.body["message"].as_str()?.ends_with(expected).then_some(())
+            expect_that(reply.body, |body| {
+                body["message"].as_str().is_some_and(|message| message.ends_with(expected))
+            })
         })
         .await;
         server.delete(&format!("{path}/a"), json!({})).await.good();

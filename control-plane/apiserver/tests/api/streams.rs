@@ -14,6 +14,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use skiff_apiserver::audit::Audit;
 use skiff_apiserver::auth::Certified;
+use skiff_test_support::wait::{ensure, expect_contains};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
@@ -213,7 +214,12 @@ async fn a_websocket_needs_the_create_verb_too() {
         "base64url.bearer.authorization.k8s.io.{}",
         URL_SAFE_NO_PAD.encode(text(&token, "/status/token"))
     );
-    eventually(async || websocket(&server, "p/log", &format!("{bearer}, binary.k8s.io")).await.ok()).await;
+    eventually("the log is allowed", async || {
+        websocket(&server, "p/log", &format!("{bearer}, binary.k8s.io"))
+            .await
+            .map_err(|refusal| format!("{refusal:?}"))
+    })
+    .await;
     let protocols = format!("{bearer}, {V5}");
     for path in [EXEC, "p/attach?stdout=1", "p/portforward"] {
         let (code, message) = websocket(&server, path, &protocols).await.unwrap_err();
@@ -229,14 +235,17 @@ async fn a_websocket_needs_the_create_verb_too() {
     binding["roleRef"]["kind"] = "ClusterRole".into();
     server.post(&format!("{cluster}/clusterrolebindings"), binding).await.good();
     let by_proxy = "/api/v1/nodes/n1/proxy/exec/default/p/c?command=id&output=1";
-    eventually(async || {
+    eventually("the proxy is forbidden", async || {
         let (_, message) = websocket(&server, by_proxy, &protocols).await.unwrap_err();
-        message.contains("cannot create resource \"nodes/proxy\"").then_some(())
+        expect_contains(&message, "cannot create resource \"nodes/proxy\"")
     })
     .await;
     assert_eq!(node.requests.lock().len(), 1);
     server.put(&format!("{rbac}/roles/r"), &role(json!(["get", "create"]))).await.good();
-    eventually(async || websocket(&server, EXEC, &protocols).await.ok()).await;
+    eventually("exec is allowed", async || {
+        websocket(&server, EXEC, &protocols).await.map_err(|refusal| format!("{refusal:?}"))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -274,13 +283,18 @@ async fn webhooks_and_policies_see_and_change_connect_options() {
         object["metadata"] = json!({ "name": "a" });
         server.post(&format!("{registration}/{plural}"), object).await.good();
     }
-    eventually(async || {
+    eventually("the command is changed", async || {
         websocket(&server, EXEC, V5).await.unwrap();
-        node.last_request().contains("?command=audited&command=cat&").then_some(())
+        expect_contains(&node.last_request(), "?command=audited&command=cat&")
     })
     .await;
-    let (_, message) =
-        eventually(async || websocket(&server, "p/attach?stdin=1&stdout=1", V5).await.err()).await;
+    let (_, message) = eventually("attach is refused", async || {
+        websocket(&server, "p/attach?stdin=1&stdout=1", V5)
+            .await
+            .err()
+            .ok_or_else(|| "it is allowed".to_owned())
+    })
+    .await;
     assert!(message.ends_with("denied request: no input"), "{message}");
     websocket(&server, "p/attach?stdout=1", V5).await.unwrap();
     assert_eq!(node.last_request(), "POST /attach/default/p/c?output=1");
@@ -310,9 +324,9 @@ async fn streams_are_audited_to_their_end_and_end_with_the_server() {
     assert!(timeout(LONG, log.collect()).await.unwrap().is_err(), "a log that is cut short looks complete");
     timeout(LONG, async { while let Some(Ok(_)) = socket.next().await {} }).await.unwrap();
     let mut stages = Vec::new();
-    eventually(async || {
+    eventually("both streams are audited", async || {
         stages.extend(kept.take().iter().map(summary));
-        (stages.len() >= 2).then_some(())
+        ensure(stages.len() >= 2, format_args!("{stages:?}"))
     })
     .await;
     stages.sort();

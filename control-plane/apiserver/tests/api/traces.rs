@@ -48,9 +48,9 @@ async fn a_trace_continues_through_a_request_to_its_webhook_and_the_datastore() 
     let (server, collector) = start(0).await;
     let (address, ca) = program::start(&["127.0.0.1"], Router::new().fallback(echo)).await;
     webhooks::register(&server, "validating", &format!("https://{address}/"), &ca, json!({})).await.good();
-    let warning = eventually(async || {
+    let warning = eventually("there is a warning", async || {
         let reply = server.post(MAPS, json!({ "metadata": { "generateName": "m" } })).await;
-        reply.headers.get("warning").cloned()
+        reply.headers.get("warning").cloned().ok_or_else(|| format!("{reply:?}"))
     });
     assert!(warning.await.to_str().unwrap().contains("untraced"));
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 use skiff_apiserver::error::Error;
 use skiff_kube::ObjectKey;
+use skiff_test_support::wait::{Poll, expect_that};
 
 use crate::cluster::{Cluster, template};
 use crate::idle::counting::Counting;
@@ -73,12 +74,11 @@ async fn a_deletion_that_is_seen_before_an_earlier_charge_is_given_back() {
     server.take();
     // The controller counts one Secret, and its stale quota agrees.
     cluster.delete(("", "secrets", "a"), Propagation::Background).await;
-    let reconciled = async {
-        while !server.take().reads.contains_key(&format!("resourcequotas {key}")) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), reconciled).await.expect("the quota is reconciled");
+    Poll::new(Duration::from_secs(120), Duration::from_millis(10))
+        .until_async("the quota is reconciled", async || {
+            expect_that(server.take().reads, |reads| reads.contains_key(&format!("resourcequotas {key}")))
+        })
+        .await;
     server.thaw();
     used("1").await;
 }

@@ -1,5 +1,7 @@
 //! Disks that are full, fail, or are slow.
 
+use skiff_test_support::wait::{ensure, expect_eq};
+
 use super::*;
 use crate::disk::{Disk, Fault};
 use crate::wal::Health;
@@ -19,13 +21,13 @@ fn a_full_disk_stops_writes_until_there_is_room_again() {
             reports
         })
         .collect();
-    eventually("the full disk is reported", || *health.borrow() == Health::DiskFull);
+    eventually("the full disk is reported", || expect_eq(*health.borrow(), Health::DiskFull));
     assert!(reports[119].try_recv().is_err(), "nothing is durable that has no room");
     assert_eq!(read_all(&wal), entries, "reads go on");
 
     disk.set_capacity(u64::MAX);
     reports.iter().for_each(|reports| wait(reports).expect("durable once there is room"));
-    eventually("the disk is well again", || *health.borrow() == Health::Ok);
+    eventually("the disk is well again", || expect_eq(*health.borrow(), Health::Ok));
     drop(wal);
     let wal = open(&disk.crash()).expect("open again");
     assert_eq!(read_all(&wal), entries);
@@ -39,11 +41,11 @@ fn a_full_disk_is_reported_while_there_is_room_for_the_alarm() {
     let options = WalOptions { background_spares: true, ..options() };
     let wal = Wal::open(Arc::new(disk.clone()), options).expect("open");
     let health = wal.health();
-    eventually("the full disk is reported", || *health.borrow() == Health::DiskFull);
+    eventually("the full disk is reported", || expect_eq(*health.borrow(), Health::DiskFull));
     append_durably(&wal, vec![entry(1, 1, 1000)]);
     assert_eq!(*health.borrow(), Health::DiskFull);
     disk.set_capacity(u64::MAX);
-    eventually("the disk is well again", || *health.borrow() == Health::Ok);
+    eventually("the disk is well again", || expect_eq(*health.borrow(), Health::Ok));
 }
 
 #[test]
@@ -55,14 +57,16 @@ fn room_is_noticed_although_a_purged_segment_is_ready() {
     let wal = Wal::open(Arc::new(disk.clone()), options).expect("open");
     let health = wal.health();
     let has_spare = || disk.list(Path::new(DIR)).expect("list").iter().any(|name| name.starts_with("spare-"));
-    eventually("a spare is ready", has_spare);
+    eventually("a spare is ready", || ensure(has_spare(), "no spare"));
     (1..=2).for_each(|index| append_durably(&wal, vec![entry(1, index, 16 << 10)]));
-    eventually("the full disk is reported", || !has_spare() && *health.borrow() == Health::DiskFull);
+    eventually("the full disk is reported", || {
+        expect_eq((has_spare(), *health.borrow()), (false, Health::DiskFull))
+    });
     wal.purge(id(1, 1)).expect("purge");
     (3..=4).for_each(|index| append_durably(&wal, vec![entry(1, index, 10)]));
     assert!(has_spare());
     disk.set_capacity(u64::MAX);
-    eventually("the disk is well again", || *health.borrow() == Health::Ok);
+    eventually("the disk is well again", || expect_eq(*health.borrow(), Health::Ok));
 }
 
 #[test]

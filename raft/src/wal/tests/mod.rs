@@ -9,9 +9,10 @@ mod fuzz;
 use std::path::Path;
 use std::sync::mpsc;
 use std::sync::{Arc, mpsc::Receiver};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use skiff_test_support::wait::Poll;
 
 use super::{Done, Error, LogEntry, LogId, Wal, WalOptions};
 use crate::disk::SimDisk;
@@ -83,10 +84,7 @@ fn read_all(wal: &Wal) -> Vec<LogEntry> {
 }
 
 /// Polls until the condition holds.
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what} within the deadline");
-        std::thread::yield_now();
-    }
+#[track_caller]
+fn eventually(what: &str, attempt: impl FnMut() -> Result<(), String>) {
+    Poll::new(DEADLINE, Duration::from_millis(1)).until(what, attempt);
 }

@@ -10,6 +10,7 @@ use skiff_sql::SqlStore;
 use skiff_store::conformance::support::*;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::{Code, StoreExt};
+use skiff_test_support::wait::{Poll, expect_that};
 
 use crate::base::Base;
 use crate::servers::{events_until, listed, replay, watch};
@@ -108,12 +109,11 @@ pub(crate) async fn some_work(base: &Base) {
     let count = |rows: Vec<skiff_sql::db::Row>| rows.first().unwrap().int(0).unwrap();
     let sql = "SELECT log_index FROM skiff_head WHERE id = 1";
     let before = count(session.query(sql, &[]).await.unwrap());
-    let worked = async {
-        while count(session.query(sql, &[]).await.unwrap()) < before + 40 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, worked).await.expect("the servers work");
+    Poll::new(DEADLINE, Duration::from_millis(5))
+        .until_async("the servers work", async || {
+            expect_that(count(session.query(sql, &[]).await.unwrap()), |index| *index >= before + 40)
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,6 +8,7 @@ use skiff_sql::db::{self, DbErrorKind, PoolOptions};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
 use skiff_store::conformance::support::*;
 use skiff_store::{Code, Error, Store, StoreExt};
+use skiff_test_support::wait::{Poll, expect_contains, expect_that};
 
 use crate::base::Base;
 use crate::faults::{some_work, survive};
@@ -31,10 +32,8 @@ async fn administer(server: &PostgresServer, sql: &str) {
 }
 
 /// Waits until a server answers, and what.
-async fn eventually<T>(ask: impl AsyncFnMut() -> Option<T>) -> T {
-    skiff_test_support::wait::Poll { timeout: DEADLINE, interval: Duration::from_millis(50) }
-        .until_some(ask)
-        .await
+async fn eventually<T, E: std::fmt::Display>(what: &str, attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
+    Poll::new(DEADLINE, Duration::from_millis(50)).until_async(what, attempt).await
 }
 
 fn assert_gone_back(error: &Error) {
@@ -94,7 +93,10 @@ async fn a_pooler_leads_to_a_standby_that_is_behind() {
     put(&*server, "a", "2").await;
     bouncer.retarget(&standby);
     // Only an answer of the standby fails.
-    let failed = eventually(async || server.put(put_request("a", "3")).await.err()).await;
+    let failed = eventually("a write fails", async || {
+        server.put(put_request("a", "3")).await.err().ok_or("it succeeds")
+    })
+    .await;
     assert_eq!(failed.code(), Code::Unavailable, "{failed}");
     let read = server.range(everything()).await.unwrap_err();
     assert_eq!(read.code(), Code::Unavailable, "{read}");
@@ -104,7 +106,7 @@ async fn a_pooler_leads_to_a_standby_that_is_behind() {
         server.status()
     );
     bouncer.retarget(&primary);
-    eventually(async || server.put(put_request("a", "4")).await.ok()).await;
+    eventually("a write succeeds", async || server.put(put_request("a", "4")).await).await;
     assert_eq!(text(&get(&*server, "a").await.unwrap().value), "4");
     server.stop().await;
 }
@@ -123,7 +125,7 @@ async fn what_takes_no_writes_is_refused() {
     administer(&primary, "ALTER SYSTEM SET default_transaction_read_only = on").await;
     administer(&primary, "SELECT 1 FROM pg_reload_conf()").await;
     let both = PostgresServer::endpoint_of(&[&standby, &primary], "postgres");
-    let error = eventually(async || refused(&both).await).await;
+    let error = eventually("both are refused", async || refused(&both).await.ok_or("it connects")).await;
     let text = error.to_string();
     for part in ["no usable host", "is a read-only standby", "read-only by default"] {
         assert!(text.contains(part), "{text}");
@@ -189,9 +191,9 @@ async fn another_history_of_the_same_length_is_refused() {
 async fn refuses_to_go_on(server: &Arc<SqlStore>) {
     let refusal = async || {
         let error = server.put(put_request("a", "3")).await.expect_err("a database that has gone back");
-        error.to_string().contains("was rolled back").then_some(error)
+        expect_contains(&error.to_string(), "was rolled back").map(|()| error)
     };
-    assert_gone_back(&eventually(refusal).await);
+    assert_gone_back(&eventually("the rollback is noticed", refusal).await);
     assert_gone_back(&server.range(everything()).await.unwrap_err());
 }
 
@@ -200,6 +202,7 @@ async fn wait_for_replay(primary: &PostgresServer) {
     let db = Base::at(&primary.endpoint("postgres")).database().await;
     let mut session = db.session().await.unwrap();
     let sql = "SELECT COUNT(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()";
-    let mut replayed = async || session.query(sql, &[]).await.unwrap()[0].int(0).unwrap() > 0;
-    eventually(async || replayed().await.then_some(())).await;
+    let mut replayed = async || session.query(sql, &[]).await.unwrap()[0].int(0).unwrap();
+    eventually("a standby has replayed the log", async || expect_that(replayed().await, |count| *count > 0))
+        .await;
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use skiff_sql::db::Value;
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
+use skiff_test_support::wait::Poll;
 
 use crate::base::{Base, Kind};
 
@@ -26,12 +27,9 @@ async fn its_locks_go(kind: Kind) {
     let sql = "UPDATE skiff_head SET revision = ? WHERE id = 1";
     vanished.execute(sql, &[Value::Int(1_000)]).await.unwrap();
     way.silence(true);
-    let written = async {
-        while server.put(put_request("a", "2")).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, written).await.expect("the lock goes");
+    Poll::new(PATIENCE, Duration::from_millis(100))
+        .until_async("the lock goes", async || server.put(put_request("a", "2")).await)
+        .await;
     // What was given up may have been written too, but nothing of what vanished.
     let written = get(&*server, "a").await.unwrap();
     assert_eq!(text(&written.value), "2");

@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use serde_json::{Value, json};
+use skiff_test_support::wait::{ensure, expect_contains, expect_eq, expect_that};
 
 use super::node::{Node, addresses, at, expect, is_dropped, passes, pod, policy, rules, sh, socket, until};
 use crate::Start;
@@ -36,7 +37,10 @@ async fn a_pod_waits_for_what_was_written_before_it() {
         let mut admitted = Box::pin(node.run_pod("web", 1));
         until("the list is taken again", || {
             assert!(admitted.as_mut().now_or_never().is_none(), "it did not wait for {resource}");
-            node.server.lists.lock().iter().filter(|path| path.ends_with(&format!("{resource}?"))).count() > 1
+            let lists = node.server.lists.lock().clone();
+            expect_that(lists, |lists| {
+                lists.iter().filter(|path| path.ends_with(&format!("{resource}?"))).count() > 1
+            })
         })
         .await;
         node.server.state.send_modify(|state| state.lagging = false);
@@ -78,12 +82,13 @@ async fn a_reused_address_inherits_neither_rights_nor_flows() {
         node.server.put("pods", pod)
     };
     remote("friend");
-    until("the friend is known", || rules().contains("fd77::2")).await;
+    until("the friend is known", || expect_contains(&rules(), "fd77::2")).await;
     node.run_pod("web", 1).await;
     establish().await;
     remote("stranger");
     until("its flows are gone", || {
-        !rules().contains("fd77::2") && !sh("cat /proc/net/nf_conntrack").contains("dport=6 ")
+        ensure(!rules().contains("fd77::2"), "the friend is known")?;
+        expect_that(sh("cat /proc/net/nf_conntrack"), |flows| !flows.contains("dport=6 "))
     })
     .await;
     is_dropped(&from, &to, at("10.77.0.1", 6), b"x").await;
@@ -96,7 +101,7 @@ async fn a_reused_address_inherits_neither_rights_nor_flows() {
 async fn rules_are_repaired_do_not_pile_up_and_go_with_the_last_policy() {
     let node = Node::new();
     node.run_pod("web", 1).await;
-    until("only policies are watched", || node.server.watches() == 1).await;
+    until("only policies are watched", || expect_eq(node.server.watches(), 1)).await;
     node.server.put("networkpolicies", friends_only());
     node.run_pod("friend", 2).await;
     let whole = content();
@@ -108,7 +113,7 @@ async fn rules_are_repaired_do_not_pile_up_and_go_with_the_last_policy() {
         "add table inet skiff-policy { flags dormant; }",
     ] {
         sh(&format!("nft '{damage}'"));
-        until(&format!("{damage} is undone"), || content() == whole).await;
+        until(&format!("{damage} is undone"), || expect_eq(&content(), &whole)).await;
     }
 
     // A change leaves the other rules in place.
@@ -119,12 +124,16 @@ async fn rules_are_repaired_do_not_pile_up_and_go_with_the_last_policy() {
     node.run_pod("third", 3).await;
     assert_eq!(handles(), before);
     node.server.put("networkpolicies", more.clone());
-    until("the second policy is in force", || rules().contains("10.77.0.3 . udp . 7000")).await;
+    until("the second policy is in force", || expect_contains(&rules(), "10.77.0.3 . udp . 7000")).await;
     node.server.delete("networkpolicies", more);
-    until("nothing of it is left", || content() == whole).await;
+    until("nothing of it is left", || expect_eq(&content(), &whole)).await;
 
     node.server.delete("networkpolicies", friends_only());
-    until("all is gone", || rules().is_empty() && node.server.watches() == 1).await;
+    until("all is gone", || {
+        ensure(rules().is_empty(), "rules are left")?;
+        expect_eq(node.server.watches(), 1)
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::{Object, Task};
 use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host, done};
+use skiff_test_support::wait::{Poll, expect_that};
 
 use super::server::Server;
 use crate::{Config, Controller, Start};
@@ -20,12 +21,12 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const GATEWAY: &str = "10.77.0.254";
 pub(super) const DNS: &str = "10.43.0.10";
 
-pub(super) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}:\n{}", rules());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+pub(super) async fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let with_rules =
+        |state: String| std::fmt::from_fn(move |f| write!(f, "{state}\nThe rules:\n{}", rules()));
+    Poll::new(TIMEOUT, Duration::from_millis(10))
+        .until_async(what, async || attempt().map_err(with_rules))
+        .await
 }
 
 /// Runs a script on the node.
@@ -54,13 +55,8 @@ pub(super) async fn passes(
     packet: &[u8],
 ) -> SocketAddr {
     from.send_to(packet, address).unwrap();
-    let mut sender = None;
-    until(&format!("{address} is reached"), || {
-        sender = to.recv_from(&mut [0; 100]).ok();
-        sender.is_some()
-    })
-    .await;
-    sender.unwrap().1
+    let receive = || to.recv_from(&mut [0; 100]).map_err(|error| error.to_string());
+    until(&format!("{address} is reached"), receive).await.1
 }
 
 /// Likewise, but a rule must count the packet as dropped.
@@ -68,7 +64,7 @@ pub(super) async fn is_dropped(from: &UdpSocket, to: &UdpSocket, address: Socket
     let before = drops();
     from.send_to(packet, address).unwrap();
     until(&format!("a packet to {address} is dropped"), || {
-        let dropped = drops() > before;
+        let dropped = expect_that(drops(), |drops| *drops > before);
         assert!(to.recv_from(&mut [0; 100]).is_err(), "{address} was reached:\n{}", rules());
         dropped
     })
@@ -202,6 +198,8 @@ impl Node {
     /// Waits for an event that has all these parts.
     pub(super) async fn event(&self, parts: &[&str]) {
         let has = |event: &String| parts.iter().all(|part| event.contains(part));
-        until(&format!("an event has {parts:?}"), || self.server.events.lock().iter().any(has)).await;
+        let events = || self.server.events.lock().clone();
+        until(&format!("an event has {parts:?}"), || expect_that(events(), |events| events.iter().any(has)))
+            .await;
     }
 }

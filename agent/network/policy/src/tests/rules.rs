@@ -4,6 +4,7 @@ use std::net::{SocketAddr, SocketAddrV6, UdpSocket};
 
 use serde_json::{Value, json};
 use skiff_test_support::hosts::{AWAIT_NETWORK, Host};
+use skiff_test_support::wait::expect_contains;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::node::{
@@ -123,7 +124,7 @@ async fn the_node_is_a_peer_like_any_and_its_dns_a_pod_of_kube_system() {
     let mut closed = policy("closed", json!({"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}));
     closed["metadata"]["namespace"] = "kube-system".into();
     node.server.put("networkpolicies", closed);
-    until("the DNS is isolated", || rules().contains(&format!("ingress-{DNS}"))).await;
+    until("the DNS is isolated", || expect_contains(&rules(), &format!("ingress-{DNS}"))).await;
     expect(false, &client, None, DNS, 53).await;
     passes(&socket(None, 0), &socket(None, 53), at(DNS, 53), b"from the node").await;
 }
@@ -159,7 +160,7 @@ async fn a_bad_policy_isolates_gets_an_event_and_holds_up_no_other() {
     let good = json!({"from": [{"podSelector": app(hostile)}], "ports": [udp(2), udp(hostile)]});
     node.server
         .put("networkpolicies", policy(hostile, json!({"podSelector": {}, "ingress": [bad[0].0, good]})));
-    until("the peer is known", || rules().contains("10.77.0.2")).await;
+    until("the peer is known", || expect_contains(&rules(), "10.77.0.2")).await;
     expect(true, &client, Some(&web), "10.77.0.1", 2).await;
     expect(false, &client, Some(&web), "10.77.0.1", 1).await;
     assert!(!rules().contains("flush"));

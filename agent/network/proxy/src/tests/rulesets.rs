@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use serde_json::{Value, json};
 use skiff_nftables::command;
+use skiff_test_support::wait::{Poll, expect_contains};
 
 use super::lab::isolate;
 use super::{Proxy, config, key, ports, put, ready, service, sh, slices};
@@ -247,12 +248,13 @@ fn a_family_that_fails_is_reported_once_holds_up_no_other_and_recovers() {
     let listing = sh("nft list ruleset");
     assert!(listing.contains("10.43.0.1 . tcp . 80") && !listing.contains("fd43::1"), "{listing}");
     picky_nft(dir.path(), "nothing");
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !sh("nft list ruleset").contains("fd43::1 . tcp . 80") {
-        assert!(Instant::now() < deadline, "it was not tried again");
-        std::thread::sleep(Duration::from_millis(100));
-        proxy.verify();
-    }
+    let mut is_first = true;
+    Poll::new(Duration::from_secs(120), Duration::from_millis(100)).until_steady("it is tried again", || {
+        if !std::mem::take(&mut is_first) {
+            proxy.verify();
+        }
+        expect_contains(&sh("nft list ruleset"), "fd43::1 . tcp . 80")
+    });
     assert!(proxy.warnings().is_empty());
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::{CertificateDer, ServerName};
+use skiff_test_support::wait::{Poll, ensure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
@@ -158,16 +159,13 @@ async fn a_renewed_certificate_is_served_without_a_restart() {
     let before = handshake(&server, client.config()).await.unwrap().0;
 
     ca.issue("server", "new");
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-    loop {
-        let now = handshake(&server, client.config()).await.unwrap().0;
-        if now != before {
-            assert_eq!(names::common_name(&now).as_deref(), Some("new"));
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "the renewed certificate was never served");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let now = Poll::new(Duration::from_secs(30), Duration::from_millis(50))
+        .until_async("the renewed certificate is served", async || {
+            let now = handshake(&server, client.config()).await.unwrap().0;
+            ensure(now != before, "the old one is served").map(|()| now)
+        })
+        .await;
+    assert_eq!(names::common_name(&now).as_deref(), Some("new"));
 }
 
 #[test]

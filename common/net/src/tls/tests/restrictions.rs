@@ -1,6 +1,7 @@
 //! Restrictions on certificates that the CA has signed.
 
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
+use skiff_test_support::wait::Poll;
 
 use super::*;
 
@@ -74,11 +75,12 @@ async fn revoked_certificates_are_refused_as_soon_as_the_list_says_so() {
         handshake(&server, client.config()).await.unwrap();
 
         ca.revoke(&list, &[41, serial], pem);
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-        while let Ok(met) = handshake(&server, client.config()).await {
-            assert!(tokio::time::Instant::now() < deadline, "{met:?} is still welcome");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        Poll::new(Duration::from_secs(30), Duration::from_millis(50))
+            .until_async("the client is refused", async || match handshake(&server, client.config()).await {
+                Ok(met) => Err(format!("{met:?} is still welcome")),
+                Err(_) => Ok(()),
+            })
+            .await;
 
         // The connecting side checks the CRL too.
         let plain = ServerTls::new(&ca.options(served.server.clone().unwrap())).unwrap().unwrap();

@@ -91,7 +91,7 @@ async fn a_webhook_before_rbac_denies_what_matches_its_conditions() {
         "authorizers": [{ "type": "Webhook", "name": "w", "webhook": hook }, { "type": "RBAC", "name": "r" }],
     });
     let server = authorizing(&[("config", file(&dir, "config", config.to_string()).as_str())]).await;
-    eventually(async || (get(&server, "denied", "/api").await.code == 200).then_some(())).await;
+    eventually("the token is accepted", async || get(&server, "denied", "/api").await.with_code(200)).await;
     for (user, code) in [("other", 200), ("denied", 403), ("broken", 500)] {
         assert_eq!(get(&server, user, "/version").await.code, code, "{user}");
     }
@@ -122,7 +122,10 @@ async fn audit_events_arrive_in_batches() {
     for path in ["/version", "/api", "/apis"] {
         server.get(path).await.good();
     }
-    let list = eventually(async || seen.lock().first().cloned()).await;
+    let list = eventually("the webhook is called", async || {
+        seen.lock().first().cloned().ok_or_else(|| "no call".to_owned())
+    })
+    .await;
     let paths: Vec<_> =
         list["items"].as_array().unwrap().iter().map(|event| text(event, "/requestURI")).collect();
     assert_eq!((text(&list, "/kind"), paths), ("EventList", vec!["/version", "/version", "/api", "/api"]));

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_apiserver::auth::{ServiceKeys, Tokens};
 use skiff_apiserver::object;
+use skiff_test_support::wait::expect_that;
 
 use super::{API, assert_rejected, file, review, start, whoami};
 use crate::node::eventually;
@@ -245,7 +246,10 @@ async fn keys_follow_an_issuer_that_was_down_at_a_bounded_rate() {
         issuer.publish(&[&new]);
     }
     for issuer in [&down, &rotating] {
-        eventually(async || whoami(&server, &token(&new, issuer)).await).await;
+        eventually("the new key is accepted", async || {
+            expect_that(whoami(&server, &token(&new, issuer)).await, Option::is_some)
+        })
+        .await;
     }
     for _ in 0..20 {
         assert_eq!(whoami(&server, &token(&old, &rotating)).await, None, "a key that was withdrawn");
@@ -289,6 +293,9 @@ async fn a_changed_file_is_reloaded() {
     let mut changed = kept.authenticator();
     changed["claimMappings"]["username"]["prefix"] = "new:".into();
     file(&dir, "config", configuration(&[changed]).to_string());
-    eventually(async || whoami(&server, &of_removed).await.is_none().then_some(())).await;
+    eventually("the removed one is refused", async || {
+        expect_that(whoami(&server, &of_removed).await, Option::is_none)
+    })
+    .await;
     assert_eq!(whoami(&server, &of_kept).await.unwrap()["username"], "new:jane");
 }

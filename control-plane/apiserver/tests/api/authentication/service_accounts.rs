@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use skiff_apiserver::object;
 use skiff_store::StoreExt;
 use skiff_store::pb::etcdserverpb::{PutRequest, RangeRequest};
+use skiff_test_support::wait::expect_eq;
 
 use super::{API, assert_rejected, review, start, whoami};
 use crate::client::{Reply, Server, text};
@@ -208,7 +209,11 @@ fn data(secret: &Value, key: &str) -> Option<String> {
 }
 
 async fn token_of(server: &Server, secret: &str) -> String {
-    eventually(async || data(&server.get(secret).await.good(), "token")).await
+    eventually("the Secret has a token", async || {
+        let secret = server.get(secret).await.good();
+        data(&secret, "token").ok_or_else(|| secret.to_string())
+    })
+    .await
 }
 
 #[tokio::test]
@@ -234,8 +239,8 @@ async fn a_token_secret_is_filled_and_its_token_ends_with_it() {
     server.patch(ROBOT, "merge-patch+json", r#"{"secrets":[{"name":"s"},{"name":"other"}]}"#).await.good();
     server.delete(&path, json!({})).await.good();
     assert_rejected(&server, &token, INVALIDATED).await;
-    eventually(async || {
-        (server.get(ROBOT).await.good()["secrets"] == json!([{ "name": "other" }])).then_some(())
+    eventually("only the other Secret is listed", async || {
+        expect_eq(&server.get(ROBOT).await.good()["secrets"], &json!([{ "name": "other" }]))
     })
     .await;
 
@@ -245,7 +250,7 @@ async fn a_token_secret_is_filled_and_its_token_ends_with_it() {
     server.delete(ROBOT, json!({})).await.good();
     assert_rejected(&server, &second, INVALIDATED).await;
     for path in [path, orphan] {
-        eventually(async || (server.get(&path).await.code == 404).then_some(())).await;
+        eventually("the Secret is gone", async || server.get(&path).await.with_code(404)).await;
     }
 }
 

@@ -16,6 +16,7 @@ use axum::http::Request;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use skiff_test_support::wait::expect_eq;
 
 use self::cluster::{Cluster, file, json, read};
 use crate::client::text;
@@ -106,7 +107,7 @@ async fn run(cluster: &Cluster, table: &str) -> (String, Vec<String>) {
             ("until", rest) => {
                 let [identity, code, request] = rest.splitn(3, ' ').collect::<Vec<_>>().try_into().unwrap();
                 let row = Row::parse(cluster, request, true).await;
-                eventually(async || (row.answer(cluster, identity).await == code).then_some(())).await;
+                eventually(rest, async || expect_eq(row.answer(cluster, identity).await, code)).await;
             }
             _ => {
                 let (request, expected) = line.split_once(" =>").unwrap_or_else(|| panic!("no row: {line}"));

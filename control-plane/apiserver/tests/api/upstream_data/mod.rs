@@ -116,7 +116,10 @@ async fn every_kind_reads_as_upstream_served_it_and_can_be_written() {
     }
     server.run();
     for recorded in custom {
-        eventually(async || (server.get(&recorded.path).await.code == 200).then_some(())).await;
+        eventually(&format!("{} is served", recorded.path), async || {
+            server.get(&recorded.path).await.with_code(200)
+        })
+        .await;
         assert_reads_the_same(&server, recorded).await;
         assert_is_writable(&server, recorded).await;
         assert_is_deleted(&server, recorded).await;

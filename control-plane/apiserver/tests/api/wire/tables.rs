@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_test_support::wait::Poll;
 
 use super::get_as;
 use crate::client::{Server, text};
@@ -35,12 +36,9 @@ pub(super) async fn define_things(server: &Server, columns: Value) -> &'static s
     let crd = json!({ "metadata": { "name": "things.example.com" }, "spec": spec });
     server.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).await.good();
     let path = "/apis/example.com/v1/things";
-    let served = async {
-        while server.get(path).await.code != 200 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), served).await.expect("the CRD is served");
+    Poll::new(Duration::from_secs(30), Duration::from_millis(10))
+        .until_async("the CRD is served", async || server.get(path).await.with_code(200))
+        .await;
     path
 }
 

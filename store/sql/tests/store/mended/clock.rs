@@ -7,9 +7,10 @@ use skiff_sql::SqlConfig;
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_test_support::wait::expect_that;
 
+use super::POLL;
 use super::hooks::{self, Hook};
-use super::until;
 use crate::base::Base;
 
 crate::on_each! { a_clock_that_jumps_ends_no_lease }
@@ -41,9 +42,9 @@ async fn a_clock_that_jumps_ends_no_lease(base: Base) {
     for offset in [HOUR, -HOUR, 0] {
         let rewind = rewind.replace(now, &format!("({now} + {})", clock.offset.load(Ordering::Relaxed)));
         // More than once: the renewal of before may be written down only now.
-        until("the lease has half of its time", async || {
+        POLL.until_async("the lease has half of its time", async || {
             super::run(db.as_ref(), &rewind).await;
-            (200..=300).contains(&time_to_live(&*server, 7).await.ttl)
+            expect_that(time_to_live(&*server, 7).await.ttl, |ttl| (200..=300).contains(ttl))
         })
         .await;
         tokio::time::sleep(std::time::Duration::from_millis(600)).await;
@@ -51,8 +52,8 @@ async fn a_clock_that_jumps_ends_no_lease(base: Base) {
         // Renewed by its holder in the same moment, too.
         let renewed = server.lease_keep_alive(pb::LeaseKeepAliveRequest { id: 7 }).await.unwrap();
         assert_eq!(renewed.ttl, 600, "at {offset}");
-        until("the lease has its full time", async || {
-            (500..=600).contains(&time_to_live(&*server, 7).await.ttl)
+        POLL.until_async("the lease has its full time", async || {
+            expect_that(time_to_live(&*server, 7).await.ttl, |ttl| (500..=600).contains(ttl))
         })
         .await;
         assert!(get(&*server, "leased").await.is_some(), "at {offset}");

@@ -9,9 +9,10 @@ use skiff_sql::SqlConfig;
 use skiff_sql::db::{Database, DbError, DbErrorKind, Session, Value};
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
+use skiff_test_support::wait::expect_that;
 
+use super::POLL;
 use super::hooks::{self, Hook};
-use super::until;
 use crate::base::Base;
 use crate::servers::{events_until, listed, replay, watch};
 
@@ -50,7 +51,7 @@ async fn we_go_on_beside_a_kine_that_never_pauses(base: Base) {
     let peers: Vec<_> =
         (0..3).map(|peer| tokio::spawn(create(base.clone(), peer, stop.clone(), written.clone()))).collect();
     let so_far = || written.load(Ordering::Relaxed);
-    until("kine writes", async || so_far() > 50).await;
+    POLL.until_async("kine writes", async || expect_that(so_far(), |count| *count > 50)).await;
     let before = so_far();
     for i in 0..20 {
         put(&*server, &format!("/us/{}", i % 5), &i.to_string()).await;
@@ -58,7 +59,10 @@ async fn we_go_on_beside_a_kine_that_never_pauses(base: Base) {
         assert_eq!(text(&get(&*server, &format!("/us/{}", i % 5)).await.unwrap().value), i.to_string());
         if i == 10 {
             // A writer that finds SQLite locked sleeps, at times for longer than all our writes take.
-            until("kine writes meanwhile", async || so_far() > before).await;
+            POLL.until_async("kine writes meanwhile", async || {
+                expect_that(so_far(), |count| *count > before)
+            })
+            .await;
         }
     }
     stop.store(true, Ordering::Relaxed);

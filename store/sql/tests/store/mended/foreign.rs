@@ -6,8 +6,9 @@ use skiff_store::conformance::support::*;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::watch::WatchItem;
 use skiff_store::{ApiError, Store, StoreExt};
+use skiff_test_support::wait::expect_eq;
 
-use super::until;
+use super::POLL;
 use crate::base::Base;
 use crate::kine::{self, Peer, Row};
 use crate::servers::{listed, watch};
@@ -60,7 +61,8 @@ async fn a_compaction_of_kine_is_noticed(base: Base) {
     }
     kine_compacts_alone(base.database().await.as_ref(), 8).await;
     for server in [&one, &other] {
-        until("the compaction is known", async || server.status().compact_revision == 8).await;
+        POLL.until_async("the compaction is known", async || expect_eq(server.status().compact_revision, 8))
+            .await;
         assert_compacted(server, 7).await;
         let read = server.range(pb::RangeRequest { revision: 8, ..everything() }).await.unwrap();
         assert_eq!(text(&read.kvs[0].value), "6");
@@ -104,7 +106,10 @@ async fn what_kine_wrote_and_compacted_unseen_is_taken_over(base: Base) {
     put(&*one, "a", "1").await;
     put(&*other, "b", "1").await;
     let mut watcher = watch(&one);
-    until("both are there", async || one.status().revision == 3 && other.status().revision == 3).await;
+    POLL.until_async("both are there", async || {
+        expect_eq((one.status().revision, other.status().revision), (3, 3))
+    })
+    .await;
     let row = Row {
         id: 0,
         name: "b".into(),

@@ -10,9 +10,10 @@ use skiff_sql::db::{DbError, DbErrorKind, Session};
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
 use skiff_store::pb::etcdserverpb as pb;
+use skiff_test_support::wait::{expect_eq, expect_that};
 
 use super::hooks::{self, Hook};
-use super::{number, run, until};
+use super::{POLL, number, run, until};
 use crate::base::Base;
 use crate::kine::{self, Row};
 
@@ -53,16 +54,16 @@ async fn leases_outlive_an_outage_of_writes(base: Base) {
     let db = base.database().await;
     let over = format!("SELECT COUNT(*) FROM skiff_lease WHERE expires_at <= {}", db.dialect().now_millis());
     // Reads are answered meanwhile: only what writes knows of the outage.
-    until("its time is over", async || {
+    POLL.until_async("its time is over", async || {
         assert!(get(&*server, "leased").await.is_some());
-        number(db.as_ref(), &over).await == 1
+        expect_eq(number(db.as_ref(), &over).await, 1)
     })
     .await;
     outage.now.store(false, Ordering::Relaxed);
     assert_eq!(renewal.await.unwrap().unwrap().ttl, 2, "it lives on");
     assert!(get(&*server, "leased").await.is_some());
     // From now on it ends as any other.
-    until("it ends", async || get(&*server, "leased").await.is_none()).await;
+    POLL.until_async("it ends", async || expect_that(get(&*server, "leased").await, Option::is_none)).await;
     server.stop().await;
 }
 
@@ -98,8 +99,9 @@ async fn leases_of_kine_live_on_with_each_row(base: Base) {
     assert_eq!(lease_keys(&*server, 1000).await, ["/events/1", "/events/2"]);
     // And its end is theirs.
     run(db.as_ref(), "UPDATE skiff_lease SET expires_at = expires_at - 1000000").await;
-    until("both are gone", async || {
-        get(&*server, "/events/1").await.is_none() && get(&*server, "/events/2").await.is_none()
+    POLL.until_async("both are gone", async || {
+        expect_that(get(&*server, "/events/1").await, Option::is_none)?;
+        expect_that(get(&*server, "/events/2").await, Option::is_none)
     })
     .await;
     server.stop().await;

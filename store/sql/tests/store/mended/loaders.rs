@@ -9,10 +9,11 @@ use skiff_sql::SqlConfig;
 use skiff_sql::db::{DbError, Session};
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::*;
+use skiff_test_support::wait::{expect_eq, expect_that};
 use tokio::sync::Semaphore;
 
 use super::hooks::{self, Hook};
-use super::{foreign, number, until};
+use super::{POLL, foreign, number, until};
 use crate::base::Base;
 use crate::kine::{Peer, Tombstones};
 
@@ -140,7 +141,10 @@ async fn the_log_is_kept_while_a_replica_is_filled(base: Base) {
     }
     // Everything up to where it began goes, and nothing after.
     let oldest = "SELECT MIN(idx) FROM skiff_log";
-    until("the log is pruned", async || number(db.as_ref(), oldest).await > index).await;
+    POLL.until_async("the log is pruned", async || {
+        expect_that(number(db.as_ref(), oldest).await, |oldest| *oldest > index)
+    })
+    .await;
     assert_eq!(number(db.as_ref(), oldest).await, index + 1);
     slow.go_on.add_permits(1);
     let other = opening.await.unwrap();
@@ -149,8 +153,11 @@ async fn the_log_is_kept_while_a_replica_is_filled(base: Base) {
     assert!(get(&*other, "c").await.is_some());
     // Nobody needs it any more.
     let held = "SELECT COUNT(*) FROM skiff_progress WHERE name LIKE 'hold/%'";
-    until("it is let go", async || number(db.as_ref(), held).await == 0).await;
-    until("the rest is pruned", async || number(db.as_ref(), oldest).await > index + 1).await;
+    POLL.until_async("it is let go", async || expect_eq(number(db.as_ref(), held).await, 0)).await;
+    POLL.until_async("the rest is pruned", async || {
+        expect_that(number(db.as_ref(), oldest).await, |oldest| *oldest > index + 1)
+    })
+    .await;
     other.stop().await;
     server.stop().await;
 }

@@ -21,15 +21,13 @@ use std::time::Duration;
 
 use skiff_sql::db::{Database, Value};
 use skiff_store::conformance::support::DEADLINE;
+use skiff_test_support::wait::{Poll, ensure};
 
-/// Waits until something is so.
+const POLL: Poll = Poll::new(DEADLINE, Duration::from_millis(10));
+
+/// Waits until something is so that has no state to show.
 pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !is_so().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("in time: {what}"));
+    POLL.until_async(what, async || ensure(is_so().await, "it is not so")).await;
 }
 
 /// The number that a query answers.

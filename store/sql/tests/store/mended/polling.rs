@@ -10,9 +10,10 @@ use skiff_sql::db::{DbError, Session};
 use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::StoreExt;
 use skiff_store::conformance::support::put_request;
+use skiff_test_support::wait::expect_that;
 
+use super::POLL;
 use super::hooks::{self, Hook};
-use super::until;
 use crate::base::Base;
 
 crate::on_each! { @kind sqlite Sqlite own_commits_leave_polling_at_the_idle_interval }
@@ -49,7 +50,10 @@ async fn own_commits_leave_polling_at_the_idle_interval(base: Base) {
     let hook = Arc::new(WriteDuringPoll::default());
     let server = hooks::server(&base, &hook, SqlConfig::default()).await;
     *hook.server.lock() = Some(server.clone());
-    until("polls at the idle interval", async || hook.idle_polls.load(Ordering::SeqCst) >= 5).await;
+    POLL.until_async("polls at the idle interval", async || {
+        expect_that(hook.idle_polls.load(Ordering::SeqCst), |polls| *polls >= 5)
+    })
+    .await;
     *hook.server.lock() = None;
     server.stop().await;
 }

@@ -8,9 +8,10 @@ use skiff_sql::SqlConfig;
 use skiff_sql::db::{DbError, Session};
 use skiff_store::conformance::support::*;
 use skiff_store::{Code, Store, StoreExt};
+use skiff_test_support::wait::{expect_eq, expect_that};
 
 use super::hooks::{self, Hook};
-use super::until;
+use super::{POLL, until};
 use crate::base::{Base, Kind};
 
 /// Panics at a statement, once.
@@ -39,7 +40,10 @@ async fn a_task_that_can_begin_again_does() {
     *fault.0.lock() = Some("FROM skiff_lease WHERE expires_at");
     grant(&*server, 7, 2).await;
     put_leased(&*server, "leased", 7).await;
-    until("the lease ends all the same", async || get(&*server, "leased").await.is_none()).await;
+    POLL.until_async("the lease ends all the same", async || {
+        expect_that(get(&*server, "leased").await, Option::is_none)
+    })
+    .await;
     assert!(fault.0.lock().is_none(), "the fault did not happen");
     for task in ["LENGTH(entry)", "FROM skiff_progress"] {
         *fault.0.lock() = Some(task);
@@ -60,7 +64,7 @@ async fn without_its_writer_the_store_does_not_serve() {
         *fault.0.lock() = Some(part);
         let _ = server.lease_keep_alive(skiff_store::pb::etcdserverpb::LeaseKeepAliveRequest { id: 7 }).await;
         let _ = server.put(put_request("a", "1")).await;
-        until("it says so", async || server.status().leader == 0).await;
+        POLL.until_async("it says so", async || expect_eq(server.status().leader, 0)).await;
         let refused = server.put(put_request("a", "2")).await.unwrap_err();
         assert_eq!(refused.code(), Code::Unavailable, "{refused}");
         assert!(refused.to_string().contains("a fault of the test's"), "{refused}");

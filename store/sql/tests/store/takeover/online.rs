@@ -10,6 +10,7 @@ use skiff_sql::endpoint::{Endpoint, TlsFiles};
 use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::clock::SystemClock;
 use skiff_store::conformance::support::*;
+use skiff_test_support::wait::{Poll, expect_that};
 use tokio::task::JoinHandle;
 
 use super::model::Model;
@@ -73,15 +74,15 @@ async fn nothing_is_lost_while_a_table_is_mended(base: Base) {
         let rows = session.query("SELECT COUNT(*) FROM kine WHERE name LIKE '/live%'", &[]).await.unwrap();
         rows[0].int(0).unwrap()
     };
-    let until = async |count: i64| {
-        while rows().await < count {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    let until = async |what: &str, count: i64| {
+        Poll::new(DEADLINE, Duration::from_millis(5))
+            .until_async(what, async || expect_that(rows().await, |rows| *rows >= count))
+            .await
     };
-    tokio::time::timeout(DEADLINE, until(20)).await.expect("the writers write");
+    until("the writers write", 20).await;
     let store = tables::open(&base, true).await.expect("a mended table");
     let after = rows().await + 20;
-    tokio::time::timeout(DEADLINE, until(after)).await.expect("the writers go on");
+    until("the writers go on", after).await;
     stop.store(true, Ordering::Relaxed);
     let mut acknowledged = 0;
     let mut expected = BTreeMap::new();
