@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::Scratch;
 use skiff_test_support::ports::free_port;
 use skiff_test_support::tools::{Finished, kubectl};
+use skiff_test_support::wait::{Poll, ensure};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -99,11 +100,8 @@ impl Server {
         );
         let token = data.join("server/token");
         let server = Server { process: Process::start(&arguments), arguments, port, token };
-        let deadline = Instant::now() + PATIENCE;
-        while !server.token.exists() {
-            assert!(Instant::now() < deadline, "the server makes no token");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        Poll::new(PATIENCE, Duration::from_millis(20))
+            .until("the server makes a token", || std::fs::metadata(&server.token));
         server
     }
 
@@ -227,19 +225,15 @@ fn deleting_a_node_frees_its_name_and_an_agent_with_the_token_takes_it_back() {
     let agent =
         |dir: &str| Process::start(&server.agent(&scratch.path().join(dir), &[&token, "--node-name=a1"]));
     let until_name_is_taken = |taken: bool| {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        let what = if taken { "the name is taken" } else { "the name is free" };
+        Poll::new(PATIENCE, Duration::from_millis(50)).until_steady(what, || {
             let listed = Command::new(env!("CARGO_BIN_EXE_skiff"))
                 .args(["node", "list", &format!("--server=https://127.0.0.1:{}", server.port)])
                 .arg(format!("--data-dir={}", data.display()))
                 .output();
             let listed = Finished::from(listed.unwrap()).ok();
-            if listed.lines().any(|line| line.starts_with("a1 ")) == taken {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{listed}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            ensure(listed.lines().any(|line| line.starts_with("a1 ")) == taken, &listed)
+        });
     };
     // Without a container runtime the agent registers no Node, so this does.
     let node = scratch.path().join("node.json");
@@ -322,11 +316,8 @@ fn the_certificates_of_a_deleted_node_are_revoked_until_it_joins_again() {
     assert!(events.next().unwrap().unwrap().contains("ADDED"));
     delete(agent);
     assert_eq!(accepted("first"), [false; 4]);
-    let deadline = Instant::now() + PATIENCE;
-    while watch.try_wait().unwrap().is_none() {
-        assert!(Instant::now() < deadline, "the watch stays open");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    Poll::new(PATIENCE, Duration::from_millis(20))
+        .until("the watch ends", || watch.try_wait().unwrap().ok_or("it stays open"));
     watch.wait().unwrap();
 
     let agent = join("first");

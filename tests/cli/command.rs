@@ -11,6 +11,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use skiff_test_support::wait::Poll;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -93,14 +94,9 @@ impl Member {
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
-        while Instant::now() < deadline {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.code();
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("the member did not end");
+        Poll::new(PATIENCE, Duration::from_millis(10))
+            .until("the member ends", || self.child.try_wait().unwrap().ok_or("it runs"))
+            .code()
     }
 
     fn stop(mut self) {

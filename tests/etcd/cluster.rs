@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use skiff_test_support::cluster::retry;
 use skiff_test_support::load::{Load, LoadOptions, history};
 use skiff_test_support::pb::etcdserverpb::*;
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{
     Client, Cluster, ClusterOptions, Member, MemberOptions, Program, Scratch, history as checks,
 };
@@ -173,11 +174,14 @@ async fn a_learner_is_added_promoted_and_removed() {
     cluster.start_member(index).expect("the learner is started");
     let fresh = cluster.members[index].client();
     let serializable = RangeRequest { serializable: true, ..get("k") };
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !fresh.range(serializable.clone()).await.is_ok_and(|answer| answer.count == 1) {
-        assert!(Instant::now() < deadline, "the learner does not catch up");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Poll::new(Duration::from_secs(60), Duration::from_millis(50))
+        .until_async("the learner catches up", async || {
+            expect_that(fresh.range(serializable.clone()).await, |answer| {
+                answer.as_ref().is_ok_and(|answer| answer.count == 1)
+            })
+            .map(drop)
+        })
+        .await;
     let refused = "etcdserver: rpc not supported for learner";
     // The code changed after etcd 3.5.
     let code = if subject().is_etcd() { Code::Unavailable } else { Code::FailedPrecondition };
@@ -217,15 +221,12 @@ async fn membership_changes_are_checked() {
     );
     let taken = MemberAddRequest { peer_ur_ls: vec![cluster.members[1].peer_url()], is_learner: false };
     // etcd takes no new member before its peers have been connected for a while.
-    let deadline = Instant::now() + Duration::from_secs(30);
-    let refused = loop {
-        match client.member_add(taken.clone()).await {
-            Err(error) if error.code() == Code::Unavailable && Instant::now() < deadline => {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-            refused => break refused,
-        }
-    };
+    let refused = Poll::new(Duration::from_secs(30), Duration::from_millis(100))
+        .until_async("members can be added", async || match client.member_add(taken.clone()).await {
+            Err(error) if error.code() == Code::Unavailable => Err(error),
+            refused => Ok(refused),
+        })
+        .await;
     expect_error(refused, Code::FailedPrecondition, "etcdserver: Peer URLs already exists");
     let wrong = MemberAddRequest { peer_ur_ls: vec!["no url".to_owned()], is_learner: false };
     expect_error(
@@ -312,11 +313,14 @@ async fn downgrades_are_checked_as_etcd_checks_them() {
     let (major, minor) = (numbers.next().expect("a number"), numbers.next().expect("a number"));
     let (own, lower) = (format!("{major}.{minor}.0"), format!("{major}.{}.0", minor - 1));
     // The version is decided a moment after the first answer.
-    let patience = Instant::now() + Duration::from_secs(30);
-    while !ask(&member, Validate, &lower).await.is_ok_and(|version| version == own) {
-        assert!(Instant::now() < patience, "{:?}", ask(&member, Validate, &lower).await);
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Poll::new(Duration::from_secs(30), Duration::from_millis(50))
+        .until_async("the version is decided", async || {
+            expect_that(ask(&member, Validate, &lower).await, |answer| {
+                answer.as_ref().is_ok_and(|version| *version == own)
+            })
+            .map(drop)
+        })
+        .await;
     // Without its patch number, or with another one.
     for text in [format!("{major}.{}", minor - 1), format!("{major}.{}.7", minor - 1)] {
         assert_eq!(ask(&member, Validate, &text).await.expect("allowed"), own, "{text}");

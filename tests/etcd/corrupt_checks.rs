@@ -4,7 +4,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use prost::Message;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions};
@@ -12,6 +12,7 @@ use skiff_store::engine::{Batch, Cf, Engine};
 use skiff_store::pb::mvccpb::KeyValue;
 use skiff_test_support::cluster::retry;
 use skiff_test_support::pb::etcdserverpb::*;
+use skiff_test_support::wait::{Poll, expect_contains};
 use skiff_test_support::{Cluster, ClusterOptions, Member, Program, Scratch};
 use tonic::Code;
 
@@ -92,18 +93,18 @@ async fn one_altered(scratch: &Scratch, flags: &[&str]) -> (Cluster, usize, u64)
 }
 
 async fn alarms(cluster: &Cluster, through: usize) -> Vec<(u64, i32)> {
-    let deadline = Instant::now() + PATIENCE;
     let client = cluster.members[through].client();
-    loop {
-        let list = AlarmRequest { action: alarm_request::AlarmAction::Get as i32, ..Default::default() };
-        if let Ok(listed) = client.alarm(list).await
-            && !listed.alarms.is_empty()
-        {
-            return listed.alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect();
-        }
-        assert!(Instant::now() < deadline, "no alarm is raised");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Poll::new(PATIENCE, Duration::from_millis(50))
+        .until_async("an alarm is raised", async || {
+            let list = AlarmRequest { action: alarm_request::AlarmAction::Get as i32, ..Default::default() };
+            match client.alarm(list).await {
+                Ok(listed) if !listed.alarms.is_empty() => {
+                    Ok(listed.alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect())
+                }
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await
 }
 
 /// CORRUPT is raised: nothing is written any more, and health says why.
@@ -139,11 +140,11 @@ async fn an_altered_member_refuses_to_start_where_it_is_asked_to_check() {
     // A member whose data are right passes.
     cluster.members[other].stop().await.expect("it stops");
     cluster.start_member(other).expect("it starts");
-    let started = Instant::now();
-    while !cluster.members[other].log_tail(200).contains("initial corruption checking passed") {
-        assert!(started.elapsed() < PATIENCE, "{}", cluster.members[other].log_tail(20));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    Poll::new(PATIENCE, Duration::from_millis(20))
+        .until_async("the check has passed", async || {
+            expect_contains(&cluster.members[other].log_tail(200), "initial corruption checking passed")
+        })
+        .await;
     cluster.members[other].ready().await.expect("it serves");
 }
 

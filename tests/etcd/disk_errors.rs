@@ -1,10 +1,11 @@
 //! I/O errors in real processes: a member goes on, or fails its probes, or ends, and says why.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::io::Errno;
 use skiff_test_support::cluster::retry;
 use skiff_test_support::pb::etcdserverpb::*;
+use skiff_test_support::wait::{Poll, ensure, expect_contains};
 use skiff_test_support::{Member, MemberOptions, Program, Scratch};
 
 use crate::failing_disk::FailingDisk;
@@ -41,12 +42,11 @@ async fn errors(member: &Member) -> String {
     member.client().status(StatusRequest {}).await.unwrap().errors.join(" ")
 }
 
-async fn until(what: &str, member: &Member, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "waited in vain for {what}: {}", member.log_tail(20));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+async fn until(what: &str, member: &Member, mut attempt: impl AsyncFnMut() -> Result<(), String>) {
+    let with_log = |state: String| std::fmt::from_fn(move |f| write!(f, "{state}\n{}", member.log_tail(20)));
+    Poll::new(PATIENCE, Duration::from_millis(50))
+        .until_async(what, async || attempt().await.map_err(with_log))
+        .await;
 }
 
 /// Waits until every probe fails for EIO, or until every one passes.
@@ -54,10 +54,12 @@ async fn probes(member: &Member, failing: bool) {
     for path in ["/livez", "/readyz?exclude=linearizable_read", "/health"] {
         until(path, member, async || {
             let (status, body) = member.get(path).unwrap();
-            match failing {
-                true => status.contains("503") && String::from_utf8_lossy(&body).contains(EIO),
+            let body = String::from_utf8_lossy(&body);
+            let holds = match failing {
+                true => status.contains("503") && body.contains(EIO),
                 false => status.contains("200"),
-            }
+            };
+            ensure(holds, format_args!("{status}: {body}"))
         })
         .await;
     }
@@ -137,12 +139,14 @@ async fn the_metadata_is_written_again() {
     let id = added.member.unwrap().id;
     disk.fail(("rename", "/member/metadata"), Errno::IO, false);
     member.client().member_remove(MemberRemoveRequest { id }).await.unwrap();
-    until("the error", &member, async || member.log_tail(50).contains(EIO)).await;
+    until("the error is logged", &member, async || ensure(member.log_tail(50).contains(EIO), "it is not"))
+        .await;
     put(&member, "k").await;
     disk.mend();
     let metadata = member.data_dir().join("member/metadata");
-    let is_recorded = async || std::fs::read_to_string(&metadata).unwrap().contains(&format!("{id:016x}"));
-    until("the removal to be recorded", &member, is_recorded).await;
+    let is_recorded =
+        async || expect_contains(&std::fs::read_to_string(&metadata).unwrap(), &format!("{id:016x}"));
+    until("the removal is recorded", &member, is_recorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

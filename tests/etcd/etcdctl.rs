@@ -1,9 +1,10 @@
 //! The real etcdctl against this project's server: what it prints must be what it prints with a real etcd.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_test_support::tools::{Finished, etcdctl, oracle};
+use skiff_test_support::wait::{Poll, expect_contains, expect_eq};
 use skiff_test_support::{Cluster, ClusterOptions, Member, Program, Scratch};
 
 fn subject() -> Program {
@@ -135,15 +136,11 @@ async fn leases_and_watches() {
             .spawn()
             .expect("etcdctl starts");
         let wanted = "PUT\nk\nv\nDELETE\nk\nv\nk\n\nPUT\nk\nv2\n";
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            let seen = std::fs::read_to_string(scratch.path().join("watched")).unwrap_or_default();
-            if seen == wanted {
-                break;
-            }
-            assert!(Instant::now() < deadline, "the watch printed {seen:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        Poll::new(Duration::from_secs(20), Duration::from_millis(20))
+            .until_async("the watch has printed all", async || {
+                expect_eq(std::fs::read_to_string(scratch.path().join("watched")).unwrap_or_default(), wanted)
+            })
+            .await;
         watch.kill().expect("the watch runs");
         watch.wait().expect("the watch ends");
     }
@@ -189,13 +186,15 @@ async fn lock_and_elect() {
             .stdout(std::fs::File::create(scratch.path().join("elected")).expect("a file"))
             .spawn()
             .expect("etcdctl starts");
-        let deadline = Instant::now() + Duration::from_secs(20);
         // Its key exists earlier, but interrupted before its campaign has returned, etcdctl does not resign.
-        while !std::fs::read_to_string(scratch.path().join("elected")).expect("its output").contains("alice")
-        {
-            assert!(Instant::now() < deadline, "nobody is elected");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        Poll::new(Duration::from_secs(20), Duration::from_millis(10))
+            .until_async("somebody is elected", async || {
+                expect_contains(
+                    &std::fs::read_to_string(scratch.path().join("elected")).expect("its output"),
+                    "alice",
+                )
+            })
+            .await;
         assert_eq!(shell.ok("get --prefix office --print-value-only").await.trim(), "alice");
         skiff_test_support::member::signal(leader.id(), "INT");
         leader.wait().expect("it resigns");

@@ -4,11 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_test_support::cluster::retry;
 use skiff_test_support::disk::{free, leave_free};
 use skiff_test_support::pb::etcdserverpb::*;
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{Client, Cluster, ClusterOptions, Member, Program, Rng, Scratch};
 use tonic::Code;
 
@@ -99,23 +100,25 @@ fn first_of_log(data: &Path) -> Option<String> {
 }
 
 /// Waits until a member that must go on running meets a condition.
-async fn until<F: Future<Output = bool>>(what: &str, member: &mut Member, met: impl Fn(Client) -> F) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(status) = member.exited().expect("it can be asked") {
-            panic!("it ended with {status} while waiting for {what}: {}", member.log_tail(20));
-        }
-        if met(member.client().with_deadline(Duration::from_secs(5))).await {
-            return;
-        }
-        assert!(Instant::now() < deadline, "waited in vain for {what}: {}", member.log_tail(30));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+async fn until<F: Future<Output = Result<(), String>>>(
+    what: &str,
+    member: &mut Member,
+    met: impl Fn(Client) -> F,
+) {
+    Poll::new(PATIENCE, Duration::from_millis(50))
+        .until_async(what, async || {
+            if let Some(status) = member.exited().expect("it can be asked") {
+                panic!("it ended with {status} while waiting until {what}: {}", member.log_tail(20));
+            }
+            let met = met(member.client().with_deadline(Duration::from_secs(5))).await;
+            met.map_err(|state| format!("{state}\n{}", member.log_tail(30)))
+        })
+        .await;
 }
 
-async fn says(client: Client, text: &str) -> bool {
-    let status = client.status(StatusRequest {}).await;
-    status.is_ok_and(|status| status.errors.iter().any(|error| error.contains(text)))
+async fn says(client: Client, text: &str) -> Result<(), String> {
+    let status = client.status(StatusRequest {}).await.map_err(|error| error.to_string())?;
+    expect_that(status.errors, |errors| errors.iter().any(|error| error.contains(text))).map(drop)
 }
 
 #[test]
@@ -141,8 +144,9 @@ async fn a_snapshot_that_does_not_fit() {
     let leader = cluster.leader().await.expect("a leader");
     let follower = 1 - leader;
     let log = cluster.members[follower].data_dir();
-    let is_cut = |_| std::future::ready(first_of_log(&log) != whole[follower]);
-    until("the follower to cut its log", &mut cluster.members[follower], is_cut).await;
+    let is_cut =
+        |_| std::future::ready(expect_that(first_of_log(&log), |first| *first != whole[follower]).map(drop));
+    until("the follower cuts its log", &mut cluster.members[follower], is_cut).await;
     let status = cluster.members[follower].client().status(StatusRequest {}).await.expect("a status");
     let target_id = status.header.expect("a header").member_id;
     let moved = cluster.members[leader].client();
@@ -153,7 +157,7 @@ async fn a_snapshot_that_does_not_fit() {
     cluster.start_member(2).expect("it starts");
     let pid = cluster.members[2].pid();
     let late = &mut cluster.members[2];
-    until("the member to say what it lacks", late, |client| async move {
+    until("the member says what it lacks", late, |client| async move {
         says(client, "failed to receive a snapshot: no space left on device").await
     })
     .await;
@@ -218,7 +222,7 @@ async fn a_disk_that_runs_full() {
     fill(&client, "before", 30, 8).await;
     let data = member.data_dir();
     let filler = leave_free(&data, 0).expect("a filler");
-    until("the alarm", member, |client| async move { says(client, "alarm:NOSPACE").await }).await;
+    until("the alarm is raised", member, |client| async move { says(client, "alarm:NOSPACE").await }).await;
     let refused = client.put(put("refused".to_owned(), noise(&mut Rng::new(1)))).await.expect_err("refused");
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     // What is still let through fails for want of room, or succeeds, and ends nothing.
@@ -234,8 +238,9 @@ async fn a_disk_that_runs_full() {
     client.range(read).await.expect("reads go on");
 
     fs::remove_file(filler).expect("room is made");
-    until("the alarm to end", member, |client| async move {
-        client.status(StatusRequest {}).await.is_ok_and(|status| status.errors.is_empty())
+    until("the alarm ends", member, |client| async move {
+        let status = client.status(StatusRequest {}).await.map_err(|error| error.to_string())?;
+        expect_that(status.errors, Vec::is_empty).map(drop)
     })
     .await;
     fill(&client, "after", 30, 8).await;

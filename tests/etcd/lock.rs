@@ -13,6 +13,7 @@ use skiff_test_support::pb::mvccpb::KeyValue;
 use skiff_test_support::pb::v3electionpb::*;
 use skiff_test_support::pb::v3lockpb::*;
 use skiff_test_support::rpc::create_watch;
+use skiff_test_support::wait::{Poll, ensure, expect_that};
 use skiff_test_support::{Client, Cluster, ClusterOptions, Member, Program, Rng, Scratch};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
@@ -52,11 +53,10 @@ async fn get(client: &Client, key: &Bytes) -> Option<KeyValue> {
 
 /// Waits until a key is there, or is gone.
 async fn until(client: &Client, key: &Bytes, there: bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while get(client, key).await.is_some() != there {
-        assert!(Instant::now() < deadline, "{key:?} is {}there", if there { "not " } else { "" });
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let what = format!("{key:?} is {}", if there { "there" } else { "gone" });
+    Poll::new(PATIENCE, Duration::from_millis(10))
+        .until_async(&what, async || expect_that(get(client, key).await, |found| found.is_some() == there))
+        .await;
 }
 
 async fn claims(client: &Client) -> i64 {
@@ -172,11 +172,12 @@ impl Locker {
 
     /// Waits for so many more turns.
     async fn progress(&self, turns: u64) {
-        let (begun, deadline) = (self.turns.load(Ordering::SeqCst), Instant::now() + PATIENCE);
-        while self.turns.load(Ordering::SeqCst) < begun + turns {
-            assert!(Instant::now() < deadline, "the lock is not handed on");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let goal = self.turns.load(Ordering::SeqCst) + turns;
+        Poll::new(PATIENCE, Duration::from_millis(10))
+            .until_async(&format!("the lock has had {goal} turns"), async || {
+                expect_that(self.turns.load(Ordering::SeqCst), |turns| *turns >= goal)
+            })
+            .await;
     }
 }
 
@@ -384,12 +385,15 @@ fn observe(client: &Client) -> Told {
 }
 
 async fn until_told(observers: &[Told], expected: &[(Bytes, String)]) {
-    let deadline = Instant::now() + PATIENCE;
+    Poll::new(PATIENCE, Duration::from_millis(5))
+        .until_async("all observers are told", async || {
+            observers.iter().try_for_each(|observer| {
+                let told = observer.lock();
+                ensure(told.len() >= expected.len(), format_args!("one is told {:?}", *told))
+            })
+        })
+        .await;
     for observer in observers {
-        while observer.lock().len() < expected.len() {
-            assert!(Instant::now() < deadline, "an observer is not told");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
         assert_eq!(*observer.lock(), expected);
     }
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_test_support::pb::etcdserverpb::*;
 use skiff_test_support::rpc::create_watch;
+use skiff_test_support::wait::{Poll, expect_eq};
 use skiff_test_support::{Cluster, ClusterOptions, Member, Program, Scratch};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -245,9 +246,7 @@ async fn open_watch_streams_are_counted() {
     watch.next(PATIENCE).await.unwrap();
     assert_eq!(streams(), 1.0);
     drop(watch);
-    let deadline = Instant::now() + PATIENCE;
-    while streams() != 0.0 {
-        assert!(Instant::now() < deadline, "the stream is counted still");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    Poll::new(PATIENCE, Duration::from_millis(20))
+        .until_async("the stream is not counted", async || expect_eq(streams(), 0.0))
+        .await;
 }

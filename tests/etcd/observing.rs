@@ -1,10 +1,11 @@
 //! Logs, variables and Unix sockets of a running member.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_test_support::pb::etcdserverpb::PutRequest;
 use skiff_test_support::tools::{etcdctl, oracle};
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{Member, MemberOptions, Program, Scratch};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -24,15 +25,11 @@ async fn put(member: &Member) {
 
 /// Waits for a line of a file that holds all parts.
 fn wait_for_line(path: &std::path::Path, parts: &[&str]) -> String {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    Poll::new(PATIENCE, Duration::from_millis(10)).until(&format!("a line has {parts:?}"), || {
         let text = std::fs::read_to_string(path).unwrap_or_default();
-        if let Some(line) = text.lines().find(|line| parts.iter().all(|part| line.contains(part))) {
-            return line.to_owned();
-        }
-        assert!(Instant::now() < deadline, "no line with {parts:?} in\n{text}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        let line = text.lines().find(|line| parts.iter().all(|part| line.contains(part)));
+        line.map(str::to_owned).ok_or(text)
+    })
 }
 
 #[tokio::test]
@@ -88,20 +85,18 @@ async fn a_log_file_that_has_grown_is_replaced() {
     let config = r#"--log-rotation-config-json={"maxsize": 1, "maxbackups": 2, "compress": true}"#;
     let _member = member(&scratch, &["--enable-log-rotation", &outputs, config]).await;
     wait_for_line(&file, &["ready to serve client requests"]);
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let names: Vec<String> = std::fs::read_dir(file.parent().unwrap())
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect();
-        if names.iter().any(|name| name.starts_with("etcd-20") && name.ends_with(".log.gz"))
-            && names.len() == 2
-        {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{names:?}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    Poll::new(PATIENCE, Duration::from_millis(10))
+        .until_async("one compressed backup is left", async || {
+            let names: Vec<String> = std::fs::read_dir(file.parent().unwrap())
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+                .collect();
+            expect_that(names, |names| {
+                names.iter().any(|name| name.starts_with("etcd-20") && name.ends_with(".log.gz"))
+                    && names.len() == 2
+            })
+        })
+        .await;
 }
 
 #[tokio::test]

@@ -4,10 +4,11 @@
 mod collector;
 
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use skiff_telemetry::otlp::pb as otlp;
 use skiff_test_support::pb::etcdserverpb::{PutRequest, PutResponse};
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{Member, Program, Scratch, ports};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
@@ -117,16 +118,16 @@ async fn a_collector_that_is_not_there_costs_spans_alone() {
     for _ in 0..20 {
         put(&channel, "k", None).await.unwrap();
     }
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let page = metrics(&member).await;
-        let dropped = page.lines().find_map(|line| line.strip_prefix("skiff_tracing_dropped_spans_total "));
-        if dropped.is_some_and(|count| count.parse::<u64>().unwrap() >= 20) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "dropped spans are not counted: {dropped:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    Poll::new(PATIENCE, Duration::from_millis(50))
+        .until_async("dropped spans are counted", async || {
+            let page = metrics(&member).await;
+            let dropped =
+                page.lines().find_map(|line| line.strip_prefix("skiff_tracing_dropped_spans_total "));
+            expect_that(dropped.map(|count| count.parse::<u64>().unwrap()), |dropped| {
+                dropped.is_some_and(|count| count >= 20)
+            })
+        })
+        .await;
 }
 
 async fn metrics(member: &Member) -> String {

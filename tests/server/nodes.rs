@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::Scratch;
+use skiff_test_support::wait::Poll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -21,15 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 const MORE_MEMORY: u64 = 40 << 20;
 
 /// Waits until an answer is good.
-async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt().await {
-            Ok(done) => return done,
-            Err(last) if Instant::now() >= deadline => panic!("{what}: {last}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
+async fn until<T>(what: &str, attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
+    Poll::new(PATIENCE, Duration::from_millis(50)).until_async(what, attempt).await
 }
 
 /// An agent on a host, which others may share.

@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http_body_util::BodyExt;
 use rustls::ClientConfig;
 use serde_json::{Value, json};
 use skiff_test_support::http::{Asked, ask, open};
+use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{Fault, Scratch};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
@@ -68,24 +69,22 @@ impl Api {
 
     /// Reads until somebody answers.
     async fn read(&self, path: &str) -> Value {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let answer = self.ask("GET", path, "json", &Value::Null).await;
-            match answer {
-                Ok((200, value)) => return value,
-                other => assert!(Instant::now() < deadline, "GET {path}: {other:?}"),
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
+        Poll::new(PATIENCE, PAUSE)
+            .until_send(&format!("GET {path} is answered"), || async {
+                match self.ask("GET", path, "json", &Value::Null).await {
+                    Ok((200, value)) => Ok(value),
+                    other => Err(format!("{other:?}")),
+                }
+            })
+            .await
     }
 
     /// Waits for more changes.
     fn goes_on(&self, what: &str) {
-        let (begun, deadline) = (self.changes.load(Ordering::Relaxed), Instant::now() + PATIENCE);
-        while self.changes.load(Ordering::Relaxed) < begun + PROGRESS {
-            assert!(Instant::now() < deadline, "nothing is written while {what}");
-            std::thread::sleep(PAUSE);
-        }
+        let goal = self.changes.load(Ordering::Relaxed) + PROGRESS;
+        Poll::new(PATIENCE, PAUSE).until(&format!("{goal} changes are written while {what}"), || {
+            expect_that(self.changes.load(Ordering::Relaxed), |changes| *changes >= goal)
+        });
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::tools::{Finished, etcdctl, oracle};
+use skiff_test_support::wait::{Poll, expect_contains};
 use skiff_test_support::{Member, Program, Scratch};
 
 use crate::databases::{Disk, MariadbServer, PostgresServer, Stop, every_database, free_port};
@@ -64,22 +65,13 @@ impl Kine {
     }
 
     fn wait_for(&self, part: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.log().contains(part) {
-            assert!(Instant::now() < deadline, "no {part:?} in {}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        Poll::new(PATIENCE, Duration::from_millis(10))
+            .until("it is logged", || expect_contains(&self.log(), part));
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = self.child.try_wait().expect("look at it") {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "it does not end: {}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let ended = || self.child.try_wait().expect("look at it").ok_or_else(|| self.log());
+        Poll::new(PATIENCE, Duration::from_millis(10)).until("it ends", ended).code()
     }
 
     fn stop(mut self) {

@@ -3,6 +3,7 @@
 use super::Disk;
 use super::mysql::MysqlServer;
 use super::process::{Stop, free_port, wait_until};
+use crate::wait::expect_contains;
 
 /// The group's name.
 const NAME: &str = "8a2f0c5e-93a1-4c7d-9d34-6b1f5a7c2e10";
@@ -60,7 +61,7 @@ impl MysqlGroup {
         };
         let state = "SELECT MEMBER_STATE FROM performance_schema.replication_group_members WHERE MEMBER_ID = \
                      @@server_uuid";
-        wait_until("the member is online", || member.administer(state).contains("ONLINE"));
+        wait_until("the member is online", || expect_contains(&member.administer(state), "ONLINE"));
     }
 
     /// Stops a member.

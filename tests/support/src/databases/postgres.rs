@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::Disk;
 use super::process::{LIMIT, Process, Scratch, Stop, command_as, free_port, give, run};
+use crate::wait::{Poll, ensure};
 
 /// The user that Debian's package makes, as whom it runs when we are root.
 const USER: &str = "postgres";
@@ -152,17 +153,15 @@ impl PostgresServer {
         let file =
             std::fs::read_to_string(self.folder.path().join("data/postmaster.pid")).unwrap_or_default();
         let Some(id) = file.lines().nth(6).and_then(|line| line.split_whitespace().nth(1)) else { return };
-        let attached = || {
+        Poll::new(LIMIT, Duration::from_millis(20)).until("PostgreSQL's children have ended", || {
             let all = std::fs::read_to_string("/proc/sysvipc/shm").unwrap_or_default();
-            all.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|columns| {
-                columns.get(1).is_some_and(|shown| *shown == id) && columns.get(6).is_some_and(|n| *n != "0")
-            })
-        };
-        let begin = Instant::now();
-        while attached() {
-            assert!(begin.elapsed() < LIMIT, "PostgreSQL's children outlive it");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            let attached =
+                all.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).any(|columns| {
+                    columns.get(1).is_some_and(|shown| *shown == id)
+                        && columns.get(6).is_some_and(|n| *n != "0")
+                });
+            ensure(!attached, format_args!("segment {id} is attached:\n{all}"))
+        });
     }
 
     /// Stops it and starts it again on the same data and port.

@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub use crate::ports::free_port;
+use crate::wait::Poll;
 
 /// How long a server may take to start or to stop.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
@@ -95,16 +96,15 @@ impl Process {
         let pid_file = folder.join(PID);
         std::fs::write(&pid_file, child.id().to_string()).expect("write the process id");
         let mut process = Self { child, pid_file, orderly };
-        let begin = Instant::now();
-        while !ready() {
+        let log = std::fmt::from_fn(|f| f.write_str(&std::fs::read_to_string(&log).unwrap_or_default()));
+        Poll::new(LIMIT, Duration::from_millis(50)).until_steady(&format!("{command:?} is ready"), || {
+            if ready() {
+                return Ok(());
+            }
             let gone = process.child.try_wait().expect("look at the server");
-            assert!(
-                gone.is_none() && begin.elapsed() < LIMIT,
-                "{command:?} is not ready ({gone:?}): {}",
-                std::fs::read_to_string(&log).unwrap_or_default()
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            assert!(gone.is_none(), "{command:?} is not ready ({gone:?}): {log}");
+            Err(&log)
+        });
         process
     }
 
@@ -174,12 +174,9 @@ pub(super) fn run(command: &mut Command) -> String {
 }
 
 /// Waits until something is so.
-pub(super) fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let begin = Instant::now();
-    while !is_so() {
-        assert!(begin.elapsed() < LIMIT, "in time: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+#[track_caller]
+pub(super) fn wait_until(what: &str, attempt: impl FnMut() -> Result<(), String>) {
+    Poll::new(LIMIT, Duration::from_millis(50)).until_steady(what, attempt);
 }
 
 /// Whether something listens on `port`.

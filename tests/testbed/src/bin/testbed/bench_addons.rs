@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use skiff_test_support::wait::Poll;
 use skiff_testbed::measure::Latency;
 use skiff_testbed::{Cluster, Namespace, Options, eventually, expect_eq, tour};
 
@@ -65,10 +66,8 @@ fn first_start(skiff: &Path) -> (Duration, Duration) {
     // A file in the manifests directory would wait for the next scan.
     cluster.kubectl("kube-system").apply(&tour::file("notes.yaml"));
     // Not `eventually`, whose pauses grow.
-    while let Err(error) = tour::ask(&cluster, "http", "notes", &[]) {
-        assert!(begin.elapsed() < START_TIMEOUT, "the Ingress does not answer: {error}");
-        std::thread::sleep(POLL);
-    }
+    Poll::new(START_TIMEOUT.saturating_sub(begin.elapsed()), POLL)
+        .until_steady("the Ingress answers", || tour::ask(&cluster, "http", "notes", &[]));
     (imported, begin.elapsed())
 }
 

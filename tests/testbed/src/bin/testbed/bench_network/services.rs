@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skiff_test_support::hosts::done;
+use skiff_test_support::wait::{Poll, ensure};
 use skiff_testbed::measure::Latency;
 use skiff_testbed::{Echo, Namespace, Netns, Protocol};
 
@@ -80,15 +81,13 @@ impl<'a> Services<'a> {
     }
 
     fn wait_for(&self, number: u16, server: usize) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
+        Poll::new(TIMEOUT, POLL).until_steady(&format!("Service s{number} answers"), || {
             let answer = self.client.ask(Protocol::Tcp, (cluster_ip(number), PORT), ATTEMPT);
-            if answer.as_ref().is_ok_and(|answer| answer.server == SERVERS[server]) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "Service s{number}: {answer:?}");
-            std::thread::sleep(POLL);
-        }
+            ensure(
+                answer.as_ref().is_ok_and(|answer| answer.server == SERVERS[server]),
+                format_args!("{answer:?}"),
+            )
+        });
     }
 
     /// The time from the start of a proxy on an empty ruleset until the Services answer.
