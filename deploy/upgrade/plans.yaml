@@ -6,7 +6,7 @@ metadata:
   name: skiff-server
   namespace: system-upgrade
 spec:
-  version: v1.36.0+skiff1
+  version: v1.36.0+skiff2
   concurrency: 1
   serviceAccountName: system-upgrade
   nodeSelector:
@@ -23,7 +23,7 @@ metadata:
   name: skiff-agent
   namespace: system-upgrade
 spec:
-  version: v1.36.0+skiff1
+  version: v1.36.0+skiff2
   concurrency: 1
   serviceAccountName: system-upgrade
   nodeSelector:
