@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures::future::BoxFuture;
 use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
 use tokio::task::JoinSet;
@@ -40,6 +41,11 @@ pub trait ApiServerKeys: Send + Sync {
     /// # Errors
     /// A key is corrupt.
     fn set_encryption(&self, encryption: &Encryption) -> Result<(), String>;
+
+    /// Waits for the writes that may still use the keys from before [`ApiServerKeys::set_encryption`].
+    fn drain_writes(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// Returns the stop signal for the supervisor port, which fires once the nodes have been told to use other
@@ -133,6 +139,8 @@ async fn sync_encryption(
     }
     if let Some(api) = api {
         api.set_encryption(encryption)?;
+        // The record lets the re-encryption begin, after which the former keys are dropped.
+        api.drain_writes().await;
     }
     supervisor.record_encryption(node, encryption).await?;
     *recorded = digest;

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skiff_apiserver::auth::{ServiceKeys, X509Identity};
 use skiff_apiserver::storage::Keys;
@@ -123,6 +124,10 @@ impl ApiServerKeys for KeyUpdater {
     fn set_encryption(&self, encryption: &Encryption) -> Result<(), String> {
         self.0.encrypt_with(encryption_keys(encryption)?);
         Ok(())
+    }
+
+    fn drain_writes(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.drain_secret_writes())
     }
 }
 

@@ -267,6 +267,11 @@ impl ApiServer {
         self.engine.storage.use_keys(keys);
     }
 
+    /// Waits until no write of a Secret is in flight that began before [`ApiServer::encrypt_with`].
+    pub async fn drain_secret_writes(&self) {
+        self.engine.storage.drain_secret_writes().await;
+    }
+
     /// Sends events to the audit webhook until shutdown, and then those that are left. Returns at once without one.
     pub async fn run_audit_webhook(&self) {
         if let Some(webhook) = self.audit.as_ref().and_then(|audit| audit.webhook.as_ref()) {

@@ -147,6 +147,19 @@ impl Storage {
         self.key_changes.send_replace(());
     }
 
+    /// Makes [`Storage::drain_secret_writes`] wait for a write, if it is of a Secret.
+    pub(super) async fn begin_write(&self, key: &[u8]) -> Option<tokio::sync::RwLockReadGuard<'_, ()>> {
+        match key.starts_with(SECRETS_FOLDER) {
+            true => Some(self.secret_writes.read().await),
+            false => None,
+        }
+    }
+
+    /// Waits for the writes of Secrets that have begun, and so may have been encrypted with the former keys.
+    pub(crate) async fn drain_secret_writes(&self) {
+        drop(self.secret_writes.write().await);
+    }
+
     /// Signals whenever the keys are replaced.
     pub(crate) fn watch_keys(&self) -> tokio::sync::watch::Receiver<()> {
         self.key_changes.subscribe()
@@ -342,6 +355,22 @@ mod tests {
             let read = storage.get("secrets", "x/7", false).await.unwrap().unwrap();
             assert_eq!(&read.value[..], b"{\"a\":1}");
         }
+    }
+
+    /// One that committed after the last pass of a re-encryption would lose its key.
+    #[tokio::test]
+    async fn a_change_of_keys_waits_for_a_secret_that_was_encrypted_with_the_former() {
+        let storage = Storage::new(crate::testing::store());
+        storage.use_keys(keys(&["a"], true));
+        let mut writes = (0..1000).map(|number| {
+            let (storage, name) = (&storage, format!("x/{number}"));
+            Box::pin(async move { storage.put("secrets", &name, 0, b"{}".to_vec(), 0).await })
+        });
+        let in_flight = writes.find_map(|mut write| (&mut write).now_or_never().is_none().then_some(write));
+        storage.use_keys(keys(&["b", "a"], true));
+        assert!(storage.drain_secret_writes().now_or_never().is_none());
+        in_flight.expect("a write that waits for the store").await.unwrap();
+        assert!(storage.drain_secret_writes().now_or_never().is_some());
     }
 
     #[tokio::test]

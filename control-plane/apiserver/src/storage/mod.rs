@@ -62,13 +62,20 @@ pub struct Storage {
     store: Arc<dyn Store>,
     encryption: Arc<RwLock<encryption_at_rest::Encryption>>,
     key_changes: tokio::sync::watch::Sender<()>,
+    /// Held for reading from a Secret's encryption to its commit.
+    secret_writes: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Storage {
     /// Wraps a datastore.
     #[must_use]
     pub fn new(store: Arc<dyn Store>) -> Storage {
-        Storage { store, encryption: Arc::default(), key_changes: Default::default() }
+        Storage {
+            store,
+            encryption: Arc::default(),
+            key_changes: Default::default(),
+            secret_writes: Arc::default(),
+        }
     }
 
     /// As [`Store::storage_fault`].
@@ -106,6 +113,7 @@ impl Storage {
     /// Datastore errors. After a timeout the outcome is unknown.
     pub async fn put(&self, prefix: &str, key: &str, at: i64, value: Vec<u8>, lease: i64) -> Result<Outcome> {
         let key = full(prefix, key);
+        let _in_flight = self.begin_write(&key).await;
         // The datastore's watch history keeps this very buffer, and counts only its length.
         let value = self.encrypt_value(&key, value).await?.into_boxed_slice();
         let put = pb::PutRequest { key: key.clone(), value: value.into(), lease, ..Default::default() };
