@@ -9,9 +9,8 @@ use super::calls::read_index;
 use super::*;
 
 /// An address where nobody listens.
-async fn nowhere() -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+fn nowhere() -> String {
+    format!("http://127.0.0.1:{}", skiff_test_support::ports::free_port())
 }
 
 #[tokio::test]
@@ -41,13 +40,13 @@ async fn a_restarted_member_is_found_again() {
 #[tokio::test]
 async fn urls_are_tried_in_turn() {
     let server = start(Arc::new(Handler::default())).await;
-    let urls = [nowhere().await, "not a url".to_owned(), url(&server)];
+    let urls = [nowhere(), "not a url".to_owned(), url(&server)];
     transport().call(ANSWERER, &node(&urls), read_index(), DEADLINE).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_member_without_a_usable_url_is_unreachable() {
-    for urls in [vec![], vec![nowhere().await], vec!["https://127.0.0.1:1".to_owned()]] {
+    for urls in [vec![], vec![nowhere()], vec!["https://127.0.0.1:1".to_owned()]] {
         let failed = transport().call(ANSWERER, &node(&urls), read_index(), DEADLINE).await;
         assert!(matches!(failed, Err(CallError::Unreachable(_))), "{urls:?}: {failed:?}");
     }

@@ -9,7 +9,7 @@ use skiff_apiserver::engine::{DeleteOptions, Propagation, Target};
 use skiff_apiserver::error::Result;
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, Client, Options, Ranges};
-use skiff_controllers::{Component, Manager};
+use skiff_controllers::{Component, Manager, NodeLifecycleConfig};
 use skiff_kube::LoopbackServer;
 use skiff_store::StoreExt;
 use skiff_store::clock::SystemClock;
@@ -102,7 +102,11 @@ impl Cluster {
         let (stop, stopping) = watch::channel(false);
         self.managers.lock().unwrap().push(stop.clone());
         for component in [Component::Controllers, Component::Scheduler] {
-            let manager = complete(Manager::new(server.clone(), component, identity).unwrap());
+            // The tests' nodes send no heartbeats.
+            let mut nodes = NodeLifecycleConfig::default();
+            nodes.monitor_grace_period = Duration::from_secs(86_400);
+            let manager = Manager::new(server.clone(), component, identity).unwrap();
+            let manager = complete(manager.with_node_lifecycle_config(nodes));
             let stopping = stopping.clone();
             tokio::spawn(async move { manager.run(stopping).await });
         }

@@ -79,7 +79,11 @@ async fn a_broken_template_stops_the_rollout_and_users_are_told() {
     cluster.create("apps", "deployments", web).await;
     cluster.until(PLACE, is_done(4)).await;
     set_image(&cluster, BROKEN).await;
-    let late = |web: &Value| condition(web, "Progressing")["reason"] == "ProgressDeadlineExceeded";
+    // On a busy machine the deadline may also pass before the rollout has taken its first pod.
+    let late = |web: &Value| {
+        condition(web, "Progressing")["reason"] == "ProgressDeadlineExceeded"
+            && web["status"]["availableReplicas"] != 4
+    };
     let stuck = cluster.until(PLACE, late).await;
     assert_eq!(stuck["status"]["availableReplicas"], 3, "a quarter may be missing, and no more");
     assert_eq!(condition(&stuck, "Available")["status"], "True");

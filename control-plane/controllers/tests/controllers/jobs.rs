@@ -128,7 +128,10 @@ async fn a_job_rests_and_goes_on() {
 #[tokio::test]
 async fn a_job_that_was_missed_is_made_once() {
     let cluster = Cluster::idle().await;
-    let spec = json!({ "schedule": "0 * * * *", "jobTemplate": { "spec": job(DONE, json!({}))["spec"] } });
+    // The next time is half an hour away, so none comes during the test.
+    let schedule = format!("{} * * * *", (chrono::Utc::now().timestamp() / 60 + 30) % 60);
+    let template = json!({ "spec": job(DONE, json!({}))["spec"] });
+    let spec = json!({ "schedule": schedule, "timeZone": "Etc/UTC", "jobTemplate": template });
     cluster.create("batch", "cronjobs", json!({ "metadata": { "name": "hourly" }, "spec": spec })).await;
     let place = ("batch", "cronjobs", "hourly");
     let target = cluster.target(place).below("status");
