@@ -6,6 +6,8 @@ export SKIFF_BUILD_DIR ?= $(HOME)/.cache/skiff
 export CARGO_TARGET_DIR := $(SKIFF_BUILD_DIR)/target
 export ROCKSDB_LIB_DIR := $(SKIFF_BUILD_DIR)/rocksdb/lib
 export ROCKSDB_STATIC := 1
+# Incremental builds are faster after an edit, and slower from nothing.
+export CARGO_INCREMENTAL ?= 0
 export PATH := $(PATH):$(HOME)/.cargo/bin
 # Whoever prefers sccache, offline mode or more output sets this.
 CARGO_FLAGS ?= --locked
@@ -32,8 +34,8 @@ BENCH_BINARY = "$(or $(BINARY),$(CARGO_TARGET_DIR)/release/skiff)"
 # Hosts made of namespaces need root, and that of a user namespace is enough.
 AS_ROOT = $(if $(filter 0,$(shell id -u)),,env PATH="$$PATH:/usr/sbin:/sbin" unshare --map-root-user --net --mount)
 
-.PHONY: help run server etcd quick build pgo static test soak fuzz test-build prune consistency differential simulate bench-node verify fix
-.PHONY: vm-test ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-overload bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test env
+.PHONY: help run server etcd quick build pgo static test test-all test-rest soak fuzz test-build prune consistency differential simulate bench-node verify fix
+.PHONY: vm-test ansible-test release release-test cross-test upgrade-test conformance bench-network bench-addons bench-overload bench-nested bench-churn bench-cluster bench-failover rocksdb runtime mysql deps deps-test check-host env
 
 help: ## Lists the targets.
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 12
@@ -83,15 +85,26 @@ vm-test: runtime ## Tests on emulated machines; STEPS picks some, BINARY or ARCH
 	python3 -B tests/vm/run.py $(STEPS) $(if $(ARCHIVE)$(BINARY),--amd64 "$(or $(ARCHIVE),$(BINARY))") \
 		$(if $(ARM64),--arm64 "$(ARM64)") $(ARGS)
 
-test: test-build ## Runs the tests; soaks and matrices in short form.
-	@$(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
+# The pipes only run both at once, and wait for both.
+test: ## Tests the README's uses, the store, Raft, the API server and the controllers.
+	@scripts/deps.sh test test && scripts/check-host.sh test
+	@tests/tools.sh test >&2 | $(WITH_ROCKSDB) scripts/test.sh --no-run first $(CARGO_FLAGS)
+	@$(WITH_ROCKSDB) scripts/test.sh first $(CARGO_FLAGS)
 
-soak: test-build ## Runs the tests with long soaks and full matrices.
-	@SKIFF_SOAK=1 $(WITH_ROCKSDB) scripts/test.sh $(CARGO_FLAGS)
+test-all: check-host test-build ## Runs all tests; soaks and matrices in short form.
+	@$(WITH_ROCKSDB) scripts/test.sh all $(CARGO_FLAGS)
 
-# The pipe only runs both at once, and waits for both.
-test-build: deps-test ## Compiles the tests, and gets the programs that they run.
-	tests/tools.sh >&2 | $(WITH_ROCKSDB) cargo test $(CARGO_FLAGS) --workspace --tests --no-run
+test-rest: check-host test-build ## Runs those of test-all that test does not.
+	@$(WITH_ROCKSDB) scripts/test.sh rest $(CARGO_FLAGS)
+
+soak: check-host test-build ## Runs all tests with long soaks and full matrices.
+	@SKIFF_SOAK=1 $(WITH_ROCKSDB) scripts/test.sh all $(CARGO_FLAGS)
+
+check-host: deps-test ## Says what the tests lack here.
+	@scripts/check-host.sh test test-all
+
+test-build: deps-test ## Compiles all tests, and gets the programs that they run.
+	@tests/tools.sh test-all >&2 | $(WITH_ROCKSDB) scripts/test.sh --no-run all $(CARGO_FLAGS)
 
 prune: test-build ## Removes what earlier commits have left in the build of the tests.
 	@$(WITH_ROCKSDB) scripts/prune.sh $(CARGO_FLAGS)
@@ -119,9 +132,8 @@ bench-node: $(BENCH_BUILD) runtime ## Measures the node; ARGS="--kubelet PATH" s
 	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
 
 bench-network: $(BENCH_BUILD) runtime ## Measures the service proxy and DNS beside upstream's kube-proxy and CoreDNS.
-	sh tests/kubernetes.sh && sh tests/coredns.sh
-	$(TESTBED) $@ --skiff $(BENCH_BINARY) \
-		--kube-proxy $(SKIFF_BUILD_DIR)/kubernetes/bin/kube-proxy --coredns $(SKIFF_BUILD_DIR)/coredns/bin/coredns $(ARGS)
+	proxy=$$(scripts/need.sh kubernetes kube-proxy) && coredns=$$(scripts/need.sh coredns coredns) && \
+		$(TESTBED) $@ --skiff $(BENCH_BINARY) --kube-proxy "$$proxy" --coredns "$$coredns" $(ARGS)
 
 bench-addons: $(BENCH_BUILD) runtime ## Measures first start to Ingress answering, and claim to Running.
 	$(TESTBED) $@ --skiff $(BENCH_BINARY) $(ARGS)
@@ -174,11 +186,11 @@ deps: ## Installs what the build needs, or says what to install.
 runtime: ## Gets containerd, runc, the CNI plugins and kubectl: <build folder>/runtime/bin.
 	-@scripts/runtime.sh
 
-mysql: ## Unpacks a MySQL server for the tests, where one can be had.
-	-@scripts/mysql.sh
+mysql: ## Gets a MySQL server for the tests, where one can be had.
+	-@scripts/need.sh mysql mysqld
 
 deps-test: ## Installs what the tests need, or says what to install.
-	@scripts/deps.sh test
+	@scripts/deps.sh test test test-all
 
-env: ## Prints what to export for plain cargo: eval "$(make -s env)"
+env: ## Prints what to export so that plain cargo shares make's build: eval "$(make -s env)"
 	@$(WITH_ROCKSDB) --print

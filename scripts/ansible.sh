@@ -1,22 +1,12 @@
 #!/usr/bin/env bash
-# Installs ansible-core and its linters from PyPI into <build folder>/ansible, once. With `lint`, then checks
+# Installs ansible-core and its linters from PyPI into <build folder>/tools/ansible, once. With `lint`, then checks
 # the collection in deploy/ansible and its tests.
 
 # shellcheck source=scripts/common.sh
 . "$(dirname "$0")/common.sh"
 
-PACKAGES=(ansible-core==2.19.15 ansible-lint==26.11.0 mypy==2.5.0 types-PyYAML==6.0.12.20250915)
-venv="$BUILD/ansible"
-mkdir -p "$BUILD"
-exec 9>"$venv.lock"
-flock -w 900 9 || die "another run has held $venv.lock for 15 minutes"
-if [ "$(cat "$venv/version" 2>/dev/null)" != "${PACKAGES[*]}" ]; then
-    say "installing ${PACKAGES[*]}"
-    python3 -m venv --clear "$venv"
-    "$venv/bin/python" -m pip -q install "${PACKAGES[@]}"
-    echo "${PACKAGES[*]}" >"$venv/version"
-fi
-exec 9>&-
+python="$("$ROOT/scripts/need.sh" ansible python)"
+venv="${python%/bin/python}"
 [ "${1:-}" = lint ] || exit 0
 
 cd "$ROOT"

@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
-# Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`), a release
-# (`deps.sh release ARCH`), a guest (`deps.sh vm ARCH`) or the tests (`deps.sh test`) need is installed.
-# Installs Debian packages where it may
-# (root, or sudo without a password); otherwise prints the command and stops.
+# Makes sure that what the build (`deps.sh build`), a node (`deps.sh node`), a release (`deps.sh release ARCH`), a guest
+# (`deps.sh vm ARCH`) or the tests (`deps.sh test GROUP...`, of tests/needs.txt) need is installed.
+# Installs Debian packages where it may (root, or sudo without a password). Otherwise it prints the command, and stops
+# unless it can go on without them. `deps.sh --check` only does that, for the build.
 . "$(dirname "$0")/common.sh"
 
+only_check=
+if [ "${1:-}" = --check ]; then only_check=1 && shift; fi
 missing=()
+# Packages without which the build is slower, or tests are skipped.
+wanted=()
 need() { # need <package> <probe...>: the package is missing where the probe fails
     local package="$1"
     shift
@@ -19,7 +23,7 @@ have_libclang() {
         compgen -G "$dir/libclang.so*" && return
         compgen -G "$dir/libclang-[0-9]*.so*" && return
     done
-    ldconfig -p | grep -qE '[[:space:]]libclang(-[0-9]+)?\.so'
+    PATH="$PATH:/usr/sbin:/sbin" ldconfig -p | grep -E '[[:space:]]libclang(-[0-9]+)?\.so'
 }
 have_clang_headers() {
     compgen -G "/usr/lib/llvm-*/lib/clang/*/include/stddef.h" || compgen -G "/usr/lib/clang/*/include/stddef.h" ||
@@ -33,6 +37,12 @@ need g++ command -v g++
 need make command -v make
 need libclang-dev have_libclang
 need libclang-dev have_clang_headers
+# To download a prebuilt RocksDB, and the tests' programs.
+if ! command -v micromamba >/dev/null && [ ! -x "$BUILD/micromamba" ]; then
+    command -v curl >/dev/null || wanted+=(curl)
+    command -v bzip2 >/dev/null || command -v python3 >/dev/null || wanted+=(bzip2)
+fi
+have_ca_bundle || wanted+=(ca-certificates)
 if [ "${1:-build}" = release ]; then
     for program in skopeo zstd; do need $program command -v $program; done
 elif [ "${1:-build}" = vm ]; then
@@ -52,61 +62,55 @@ if [[ ${1:-build} =~ ^(release|vm)$ ]]; then
         need "g++-${TRIPLET//_/-}" command -v "$TRIPLET-g++"
         need qemu-user command -v "$QEMU"
     fi
-elif [ "${1:-build}" != build ]; then
+elif [ "${1:-build}" = node ]; then
     # Masquerading and host ports of pods; the registries' certificates.
     need nftables have_admin_program nft
     need iptables have_admin_program iptables
     need ca-certificates have_ca_bundle
 fi
 if [ "${1:-build}" = test ]; then
-    need etcd-client command -v etcdctl
-    need python3 command -v python3
-    need python3-pip python3 -m pip --version
-    # Programs on real clients; Debian's own Go is too old for etcd's.
-    need python3-venv python3 -c 'import ensurepip'
-    need nodejs command -v node
-    need npm command -v npm
-    need protobuf-compiler command -v protoc
-    need libprotobuf-dev test -f /usr/include/google/protobuf/descriptor.proto
-    need postgresql compgen -G '/usr/lib/postgresql/*/bin/initdb'
-    need mariadb-server command -v mariadbd
-    need galera-4 compgen -G '/usr/lib/*galera*'
-    need rsync command -v rsync
-    need pgbouncer command -v pgbouncer
-    # Hosts as namespaces.
-    need iproute2 command -v ip
-    # Volumes on loop devices.
-    need mount have_admin_program losetup
-    need e2fsprogs have_admin_program mkfs.ext4
-    need openssl command -v openssl
-    # Scripts, units, manual pages, and a machine to install on.
-    need shellcheck command -v shellcheck
-    need systemd command -v systemd-analyze
-    need mmdebstrap command -v mmdebstrap
-    need patchelf command -v patchelf
-    need mandoc command -v mandoc
-    need busybox-static command -v busybox
-    need zsh command -v zsh
-    need fish command -v fish
-    need socat command -v socat
-    need curl command -v curl
+    groups=("${@:2}")
+    [ $# -gt 1 ] || groups=(test test-all)
+    mapfile -t -O "${#wanted[@]}" wanted < <("$ROOT/scripts/need.sh" --packages "${groups[@]}")
 fi
 
-if [ ${#missing[@]} -gt 0 ]; then
-    mapfile -t missing < <(printf '%s\n' "${missing[@]}" | sort -u)
-    say "missing system packages: ${missing[*]}"
-    if ! command -v apt-get >/dev/null 2>&1; then
-        die "install them with your package manager (the names are Debian's), then run this again"
+# The command that installs Debian's packages $@ here, under this system's names.
+install_command() {
+    local names=" $* "
+    rename() { while [ $# -gt 0 ]; do names="${names/ $1 / $2 }" && shift 2; done; }
+    if command -v apt-get >/dev/null; then
+        echo "sudo apt-get update && sudo apt-get install -y --no-install-recommends $*"
+    elif command -v dnf >/dev/null; then
+        rename g++ gcc-c++ libclang-dev clang-devel iproute2 iproute busybox-static busybox
+        echo "sudo dnf install${names% }"
+    elif command -v zypper >/dev/null; then
+        rename g++ gcc-c++ libclang-dev clang-devel
+        echo "sudo zypper install${names% }"
+    elif command -v pacman >/dev/null; then
+        rename g++ gcc libclang-dev clang busybox-static busybox
+        echo "sudo pacman -S${names% }"
+    else
+        echo "your package manager, for what Debian names $*"
     fi
-    as_root=()
-    if [ "$(id -u)" -ne 0 ]; then
-        if command -v sudo >/dev/null 2>&1 && sudo -n true 2>/dev/null; then
-            as_root=(sudo -n)
-        else
-            die "not root, and sudo requires a password. Please run:
-    sudo apt-get update && sudo apt-get install -y --no-install-recommends ${missing[*]}"
-        fi
-    fi
+}
+
+as_root=()
+may_install() {
+    [ -z "$only_check" ] && command -v apt-get >/dev/null || return 1
+    # The root of a user namespace may not.
+    [ ! -w /var/lib/dpkg ] || return 0
+    as_root=(sudo -n)
+    sudo -n true 2>/dev/null
+}
+
+mapfile -t packages < <(printf '%s\n' "${missing[@]}" "${wanted[@]}" | grep . | sort -u)
+if [ ${#packages[@]} -gt 0 ] && ! may_install; then
+    how="missing system packages: ${packages[*]}. Install them with:
+    $(install_command "${packages[@]}")"
+    [ ${#missing[@]} = 0 ] || die "$how"
+    say "going on despite $how"
+elif [ ${#packages[@]} -gt 0 ]; then
+    say "missing system packages: ${packages[*]}"
     say "installing them with apt-get"
     "${as_root[@]}" apt-get update -q
     # The tests start databases of their own: a package's service stays down.
@@ -117,7 +121,7 @@ if [ ${#missing[@]} -gt 0 ]; then
         trap '"${as_root[@]}" rm -f "$policy"' EXIT
     fi
     "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
-        apt-get install -y -q --no-install-recommends "${missing[@]}"
+        apt-get install -y -q --no-install-recommends "${packages[@]}"
 fi
 
 minimum="$(awk -F'"' '/^rust-version/ { print $2; exit }' "$ROOT/Cargo.toml")"

@@ -19,7 +19,6 @@ import tarfile
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
 PLATFORMS = {"amd64": ("amd64", ""), "arm64": ("arm64", ""), "armhf": ("arm", "v7")}
 MEDIA = "application/vnd.oci.image."
 REF_NAME = "org.opencontainers.image.ref.name"
@@ -29,10 +28,10 @@ SKIFF_REPOSITORY = "skiff.invalid/skiff"
 SKIFF_TAG = (ROOT / "VERSION").read_text().strip().replace("+", "-")
 # What deploy/upgrade/upgrade.sh runs within its image.
 APPLETS = "awk cat chroot cmp cp date dirname env grep rm sed sh sleep timeout uname"
-# Of each stand-in: the script that installs the program, the program, its place in the image, and the user.
+# Of each stand-in: the program, whose need in tests/needs.txt has its name, its place in the image, and the user.
 STAND_INS = {
-    "HELM": ("tests/kubernetes.sh", "kubernetes/bin/helm", "usr/bin/helm", "1000"),
-    "TRAEFIK": ("tests/traefik.sh", "traefik/bin/traefik", "usr/local/bin/traefik", ""),
+    "HELM": ("helm", "usr/bin/helm", "1000"),
+    "TRAEFIK": ("traefik", "usr/local/bin/traefik", ""),
 }
 
 
@@ -112,9 +111,9 @@ def assemble(arch: str, folder: Path) -> list[dict]:
         sys.exit(f"error: stand-ins for {arch} cannot be made on this machine; SKIFF_IMAGES_FROM must name a registry")
     print("==> the images are stand-ins from conda-forge, whose versions may differ from their tags", file=sys.stderr)
     manifests = []
-    for constant, (script, program, place, user) in STAND_INS.items():
-        subprocess.run(["sh", ROOT / script], check=True)
-        layer = layer_with(BUILD / program, {place: BUILD / program}, {})
+    for constant, (name, place, user) in STAND_INS.items():
+        program = Path(subprocess.check_output([ROOT / "scripts/need.sh", name, name], text=True).strip())
+        layer = layer_with(program, {place: program}, {})
         settings = {"User": user, "Entrypoint": [f"/{place}"], "Labels": {"skiff.io/stand-in": "conda-forge"}}
         manifests.append(add_image(folder, arch, f"docker.io/{pinned()[constant]}", layer, settings))
     return manifests

@@ -19,7 +19,9 @@ if [ ! -e "$result" ] && [ ! -x "$into/skiff" ]; then
     export CARGO_TARGET_DIR="$into/target" EXTRA_CFLAGS="-O1 -g0"
     # Without the assertions and failpoints of a debug build, and as quickly as it can be built.
     export CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_INCREMENTAL=0
-    (cd "$into/source" && "$ROOT/scripts/with-rocksdb.sh" cargo build --locked --bin skiff >&2)
+    # shellcheck disable=SC2016 # with-rocksdb.sh sets it
+    (cd "$into/source" && "$ROOT/scripts/with-rocksdb.sh" sh -c \
+        'RUSTFLAGS="${RUSTFLAGS:-} -Clink-arg=-Wl,-rpath,$ROCKSDB_LIB_DIR" cargo build --locked --bin skiff' >&2)
     strip "$into/target/debug/skiff"
     mv "$into/target/debug/skiff" "$into/skiff"
 fi

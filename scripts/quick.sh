@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# quick.sh PROGRAM [cargo flag...]: builds <target directory>/quick/PROGRAM, without assertions and failpoints.
+# quick.sh PROGRAM [cargo flag...]: builds <target directory>/quick/PROGRAM, the very program that the tests run.
 #
-# Cargo shares nothing between profiles, so this is the tests' profile, changed by .cargo/quick.toml for our own
-# crates, in the tests' build directory. With --workspace the dependencies also have the tests' features.
+# With --workspace and the store's conformance suite every crate has the tests' features, and is compiled once for both.
 . "$(dirname "$0")/common.sh"
 
 program="$1"
 shift
 cd "$ROOT"
 target="${CARGO_TARGET_DIR:-$BUILD/target}"
-CARGO_BUILD_BUILD_DIR="${CARGO_BUILD_BUILD_DIR:-$target}" \
-    cargo build "$@" --config .cargo/quick.toml --target-dir "$target/quick" --workspace --bin "$program"
-# A hard link: programs look for others beside themselves.
-ln -f "$target/quick/debug/$program" "$target/quick/$program"
+cargo build "$@" --target-dir "$target" --workspace --features skiff-store/conformance --bin "$program"
+# A hard link: programs look for others beside themselves, and a later build of the tests replaces nothing here.
+mkdir -p "$target/quick"
+[ "$target/debug/$program" -ef "$target/quick/$program" ] || ln -f "$target/debug/$program" "$target/quick/$program"

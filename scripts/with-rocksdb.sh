@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs a command with the variables by which cargo finds RocksDB; with --print, prints them
-# as a line for the shell instead, and compiles nothing.
+# as a line for the shell instead, and compiles nothing. With --folder, prints the library's folder once
+# it is there.
 #
 # An installed shared library serves if it is of exactly the crate's version and has lz4.
 # It is looked for by pkg-config, in $CONDA_PREFIX and in the standard folders. Where there
@@ -55,7 +56,7 @@ PROBE
 installed() {
     local folder
     while read -r folder; do
-        # RUSTFLAGS is split at spaces, and the linker's options at commas.
+        # RUSTFLAGS of older commits is split at spaces, and the linker's options at commas.
         [[ $folder == /* && $folder != *[\ ,]* ]] || continue
         [[ "$(readlink -e "$folder/librocksdb.so")" == */"librocksdb.so.$version" ]] || continue
         if works "$folder" >/dev/null 2>&1; then echo "$folder" && return; fi
@@ -71,24 +72,23 @@ if [ -z "$folder${SKIFF_ROCKSDB:-}" ] && [ ! -e "$compiled" ]; then
     folder="$(installed)"
 fi
 if [ -n "$folder" ]; then
-    # Binaries find it there without LD_LIBRARY_PATH, together with the libraries beside it.
-    rpath="-Clink-arg=-Wl,-rpath,$folder"
-    for variable in RUSTFLAGS RUSTDOCFLAGS; do
-        [[ " ${!variable:-} " == *" $rpath "* ]] || export "$variable=${!variable:+${!variable} }$rpath"
-    done
     export ROCKSDB_LIB_DIR="$folder"
     unset ROCKSDB_STATIC
-    line="RUSTFLAGS=$(printf %q "$RUSTFLAGS") RUSTDOCFLAGS=$(printf %q "$RUSTDOCFLAGS"); unset ROCKSDB_STATIC"
-    say "using the RocksDB $version in $folder"
+    line="; unset ROCKSDB_STATIC"
+    [ "${1:-}" = --folder ] || say "using the RocksDB $version in $folder"
 elif [ "${SKIFF_ROCKSDB:-compile}" != compile ]; then
     die "SKIFF_ROCKSDB: $SKIFF_ROCKSDB has no usable librocksdb.so of version $version"
 else
     export ROCKSDB_LIB_DIR="$BUILD/rocksdb/lib" ROCKSDB_STATIC=1
-    line="ROCKSDB_STATIC=1"
+    line=" ROCKSDB_STATIC=1"
 fi
 
 if [ "${1:-}" = --print ]; then
-    echo "export CARGO_TARGET_DIR=\"${CARGO_TARGET_DIR:-$BUILD/target}\" ROCKSDB_LIB_DIR=\"$ROCKSDB_LIB_DIR\" $line"
+    echo "export CARGO_TARGET_DIR=\"${CARGO_TARGET_DIR:-$BUILD/target}\" CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} ROCKSDB_LIB_DIR=\"$ROCKSDB_LIB_DIR\"$line"
+    exit 0
+elif [ "${1:-}" = --folder ]; then
+    [ -n "$folder" ] || "$ROOT/scripts/rocksdb.sh" >&2
+    echo "$ROCKSDB_LIB_DIR"
     exit 0
 fi
 [ -z "$folder" ] || exec "$@"

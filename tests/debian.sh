@@ -2,10 +2,15 @@
 # the scripts here; needs `work`, a folder, and `say`.
 # shellcheck shell=sh disable=SC2154 # work
 
+# The suite that this machine runs.
+own_suite() {
+    # shellcheck disable=SC1091 # the machine's file
+    (. /etc/os-release && [ -n "${VERSION_CODENAME:-}" ] && echo "$VERSION_CODENAME")
+}
+
 # The URI of the Debian archive in the system's apt sources: the one that serves the release's main suite.
 debian_mirror() {
-    codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
-    [ -n "$codename" ] || return 1
+    codename=$(own_suite) || return 1
     for file in /etc/apt/sources.list.d/*.sources; do
         [ -f "$file" ] || continue
         awk -v want="$codename" '
@@ -46,7 +51,12 @@ source_line() {
     keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     options=
     [ -f "$keyring" ] && options="[signed-by=$keyring] "
-    echo "deb ${options}$mirror $1 main"
+    components=main
+    # Ubuntu's archive has its own keys, and most programs in universe.
+    if grep -qE '^ID(_LIKE)?=.*ubuntu' /etc/os-release; then
+        options="[signed-by=/usr/share/keyrings/ubuntu-archive-keyring.gpg] " components="main universe"
+    fi
+    echo "deb ${options}$mirror $1 $components"
 }
 
 # Reads the lists of suite $1.

@@ -3,11 +3,8 @@
 use std::process::Command;
 
 use serde_json::Value;
-use skiff_test_support::power::PowerDisk;
-use skiff_test_support::tools;
-
-/// How long the faults of each run go on, in seconds, unless `SKIFF_JEPSEN_SECONDS` says so.
-const SECONDS: &str = "20";
+use skiff_test_support::needs::{Need, has, require};
+use skiff_test_support::settings::{number, scaled};
 
 /// Runs in which a bug must be found, and the seconds of each.
 type Chance = (usize, u32);
@@ -49,23 +46,26 @@ const PLANTED: [(&str, Chance, &[&str]); 11] = [
     ("lying-disk", LIKELY, &["--target=skiff", "--members=1", "--workload=register", "--nemesis=power"]),
 ];
 
-/// How many of those `make test` plants; `make soak` plants all.
+/// How many of those `make test-all` plants; `make soak` plants all.
 const IN_EVERY_RUN: usize = 7;
 
 fn harness() -> Command {
+    require(Need::Namespaces);
     Command::new(env!("CARGO_BIN_EXE_jepsen-tests"))
 }
 
-/// Each run has another workload and other faults; `SKIFF_JEPSEN_SEED` repeats them.
+/// Each run has another workload and other faults, for `SKIFF_JEPSEN_SECONDS`; `SKIFF_JEPSEN_SEED` repeats them.
 #[test]
 fn no_target_shows_an_anomaly() {
-    let mut targets = vec!["skiff", "etcd", "kine-sqlite", "kine-postgres", "kine-mariadb"];
-    if tools::build_dir().join("mysql/mysqld").exists() {
-        targets.push("kine-mysql");
-    } else {
-        eprintln!("SKIPPED: no MySQL here; scripts/mysql.sh unpacks one");
-    }
-    let seconds = std::env::var("SKIFF_JEPSEN_SECONDS").unwrap_or_else(|_| SECONDS.to_owned());
+    let optional = [
+        ("etcd", Need::Etcd),
+        ("kine-postgres", Need::Postgres),
+        ("kine-mariadb", Need::MariaDb),
+        ("kine-mysql", Need::MySql),
+    ];
+    let mut targets = vec!["skiff", "kine-sqlite"];
+    targets.extend(optional.into_iter().filter(|(_, need)| has(*need)).map(|(target, _)| target));
+    let seconds = number("SKIFF_JEPSEN_SECONDS", scaled(8, 20));
     let status = harness()
         .args([
             "soak",
@@ -84,6 +84,7 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn planted_bugs_are_found_soak() {
     find(&PLANTED[IN_EVERY_RUN..]);
 }
@@ -107,12 +108,11 @@ fn a_planted_bug_that_is_not_found_fails_the_run() {
 fn find(planted: &[(&str, Chance, &[&str])]) {
     let folder = tempfile::tempdir().expect("a folder");
     for &(plant, (runs, seconds), choice) in planted {
-        if plant == "lying-disk" && !PowerDisk::possible() {
-            eprintln!("SKIPPED: no file systems can be made here, so no disk that lies");
+        if plant == "lying-disk" && !has(Need::Fuse) {
             continue;
         }
-        let run = |number: usize| {
-            let out = folder.path().join(format!("{plant}-{number}"));
+        let run = |attempt: usize| {
+            let out = folder.path().join(format!("{plant}-{attempt}"));
             let (time, plant) = (format!("--time={seconds}s"), format!("--plant={plant}"));
             let mut run = harness();
             run.args(["run", &time, &plant, &format!("--out={}", out.display())]).args(choice);

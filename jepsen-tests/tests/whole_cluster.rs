@@ -2,34 +2,11 @@
 
 use std::process::Command;
 
-#[test]
-fn the_quick_check_ends_with_the_path_of_its_report() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let [consistency, ..] = skiff_test_support::docs::blocks::<3>("benchmarks.md");
-    // The page's command, with the programs that are built already in place of a new build of them.
-    let built = tempfile::tempdir().expect("a folder");
-    let programs = std::path::Path::new(env!("CARGO_BIN_EXE_jepsen-tests")).parent().expect("a folder");
-    std::os::unix::fs::symlink(programs, built.path().join("quick")).expect("a link");
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", &consistency.join("\n")]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    shell
-        .env_remove("MAKELEVEL")
-        .env("MAKEFLAGS", format!("WITH_ROCKSDB=true CARGO_TARGET_DIR={}", built.path().display()));
-    let run = shell
-        .env("ARGS", format!("--time=2s --seed=1 --out {}", folder.path().display()))
-        .output()
-        .expect("it starts");
-    let said = String::from_utf8_lossy(&run.stdout);
-    assert!(run.status.success(), "{said}{}", String::from_utf8_lossy(&run.stderr));
-    let path = said.lines().last().and_then(|line| line.strip_prefix("report: ")).expect("the path");
-    let page = std::fs::read_to_string(path).expect("the report");
-    let links: Vec<&str> = page.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    assert_eq!(links.len(), 4, "{said}");
-    assert!(links.iter().all(|link| folder.path().join(link).exists()), "{links:?}");
-}
+use skiff_test_support::needs::{Need, require};
 
 /// The exit status and the output of the program.
 fn run(arguments: &[&str]) -> (Option<i32>, String) {
+    [Need::Pods, Need::Disks].into_iter().for_each(require);
     let output =
         Command::new(env!("CARGO_BIN_EXE_jepsen-tests")).args(arguments).output().expect("it starts");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
@@ -52,17 +29,20 @@ fn an_agent_that_stays_with_a_server_without_its_datastore_is_found() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_pod_that_runs_twice_is_found_soak() {
     find("force-delete", "resident-0 started on");
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn every_nemesis_is_survived_soak() {
     let (status, output) = run(&["cluster", "--datastore=raft,postgres", "--seeds=1-5"]);
     assert_eq!(status, Some(0), "{output}");
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn the_benchmark_fails_a_server_with_every_role_soak() {
     let (status, output) = run(&["bench-failover", "--nemesis=kill", "--server=leader"]);
     assert_eq!(status, Some(0), "{output}");

@@ -7,19 +7,18 @@ mod repository;
 mod sources;
 mod values;
 
-use std::sync::LazyLock;
-
 use serde_json::Value;
+use skiff_test_support::needs::Fixture;
 use skiff_testbed::{Cluster, Namespace, condition, eventually, helm, require, text, yaml};
 
 /// The shared cluster, once its nodes have the image of the Jobs.
 fn cluster() -> &'static Cluster {
-    static IMPORTED: LazyLock<()> = LazyLock::new(|| {
+    static IMPORTED: Fixture<()> = Fixture::new(|| {
         let (cluster, image) = (crate::shared::cluster(), helm::image());
         cluster.nodes().for_each(|node| node.add_image(&image));
         cluster.nodes().for_each(|node| node.wait_for_image(image.name()));
     });
-    LazyLock::force(&IMPORTED);
+    let () = *IMPORTED;
     crate::shared::cluster()
 }
 

@@ -1,5 +1,5 @@
 //! Volumes and the packaged components as their users meet them: real pods on the hosts of `skiff-testbed`, with
-//! the real Helm and Traefik. Needs root and `scripts/runtime.sh`.
+//! the real Helm and Traefik. Needs root.
 //!
 //! Most tests share one cluster ([`shared`]); those that kill a process start their own.
 

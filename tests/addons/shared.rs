@@ -1,11 +1,10 @@
 //! The cluster that tests share: one server and one agent, without Traefik. Tests never stop its nodes.
 
-use std::sync::LazyLock;
-
+use skiff_test_support::needs::Fixture;
 use skiff_testbed::{Cluster, Options};
 
 /// Never dropped: the hosts end with the test program.
-static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| start(Options { agents: 1, ..Options::default() }));
+static CLUSTER: Fixture<Cluster> = Fixture::new(|| start(Options { agents: 1, ..Options::default() }));
 
 /// A cluster of the binary under test.
 pub(crate) fn start(options: Options<'_>) -> Cluster {

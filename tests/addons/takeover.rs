@@ -105,6 +105,7 @@ fn install_chart(shell: &Shell) {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn the_pods_of_upstreams_kubelet_run_again_by_the_guide_soak() {
     let lab = Lab::start();
     let shell = Shell(lab.host(1, None));

@@ -17,7 +17,7 @@ from hosts import TIMEOUT_SECONDS, Host, Lab, run
 ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("SKIFF_BUILD_DIR") or Path.home() / ".cache/skiff")
 VERSION = (ROOT / "VERSION").read_text().strip()
-VENV = BUILD / "ansible/bin"
+VENV = BUILD / "tools/ansible/venv/bin"
 USER = "deploy"
 PLAYBOOK_SECONDS = 900
 # Thresholds that the state of the machine's own memory does not reach.

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Prepares the client named by $1 in <build folder>/clients, once for each of its pinned versions, and prints
-# the words of the command that runs it, one a line. Exit code 3: a tool that this machine may lack is not
-# there; the reason is on stderr. Clients of etcd: python, node, go, rust, patroni; of Kubernetes:
-# kubernetes-python, kubernetes-rust, kubernetes-go.
+# the words of the command that runs it, one a line. Clients of etcd: python, node, go, rust, patroni; of
+# Kubernetes: kubernetes-python, kubernetes-rust, kubernetes-go.
 set -euo pipefail
 here="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 build="${SKIFF_BUILD_DIR:-$HOME/.cache/skiff}/clients"
@@ -10,10 +9,6 @@ what="$1"
 mkdir -p "$build"
 
 say() { printf 'clients: %s\n' "$*" >&2; }
-lacks() {
-    say "$*"
-    exit 3
-}
 
 # One at a time: tests may ask at once.
 exec 9>"$build/$what.lock"
@@ -47,21 +42,17 @@ npm_packages() {
 
 # go_program <folder>: the program named after the client, unoptimised.
 go_program() {
-    command -v go >/dev/null || lacks "go is not installed"
-    (cd "$1" && go build -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags=-w -o "$build/$what-client" .) >&2 || {
-        # An older go cannot fetch the newer one that the client's module asks for.
-        version="$(go env GOVERSION)"
-        case "$version" in go1.?|go1.?.*|go1.1?*|go1.20*) lacks "$version is too old for this client" ;; esac
-        exit 1
-    }
+    local go
+    go="$("$here/../../scripts/need.sh" go go)"
+    (cd "$1" && "$go" build -buildvcs=false -gcflags='all=-N -l -dwarf=false' -ldflags=-w -o "$build/$what-client" .) >&2
     printf '%s\n' "$build/$what-client"
 }
 
-# cargo_program <folder> <name>: all share one target directory, and none needs the flags that link RocksDB.
+# cargo_program <folder> <name>: all share one target directory.
 cargo_program() {
     # A test has these from its own cargo, and ring is built again when they change.
     unset "${!CARGO_PKG_@}" "${!CARGO_MANIFEST_@}" OUT_DIR
-    (cd "$1" && RUSTFLAGS='' cargo build --locked --target-dir "$build/rust") >&2
+    (cd "$1" && cargo build --locked --target-dir "$build/rust") >&2
     printf '%s\n' "$build/rust/debug/$2"
 }
 

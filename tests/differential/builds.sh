@@ -5,7 +5,7 @@
 set -eu
 
 here=$(dirname "$(realpath "$0")")
-python=${SKIFF_BUILD_DIR:-$HOME/.cache/skiff}/differential/bin/python
+python=$("$here/../../scripts/need.sh" pyyaml python)
 : "${2:?usage: builds.sh OLD NEW [--seed N] [--cases N] [--only PREFIX]}"
 
 # The servers end with the PID namespace.

@@ -7,8 +7,8 @@ set -eu
 here=$(dirname "$(realpath "$0")")
 if [ "${1:?usage: compare.sh SKIFF [options of run.py]}" != --inside ]; then
     # These download, which the namespace cannot.
-    sh "$here/../oracle.sh"
-    sh "$here/../kubernetes.sh"
+    "$here/../../scripts/need.sh" etcd etcd > /dev/null
+    "$here/../../scripts/need.sh" kubernetes kube-apiserver > /dev/null
     "$here/run.sh" --install
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT

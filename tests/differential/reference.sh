@@ -4,9 +4,8 @@
 set -eu
 
 here=$(dirname "$(realpath "$0")")
-build=${SKIFF_BUILD_DIR:-$HOME/.cache/skiff}
-sh "$here/../oracle.sh"
-sh "$here/../kubernetes.sh"
+etcd=$("$here/../../scripts/need.sh" etcd etcd)
+apiserver=$("$here/../../scripts/need.sh" kubernetes kube-apiserver)
 
 gates=
 for gate in ClearingNominatedNodeNameAfterBinding ContainerRestartRules DRAConsumableCapacity \
@@ -33,10 +32,10 @@ contexts: [{name: reference, context: {cluster: reference, user: admin}}]
 clusters: [{name: reference, cluster: {server: "https://127.0.0.1:16443", certificate-authority: apiserver.crt}}]
 users: [{name: admin, user: {token: admin}}]
 END
-"$build/oracle/bin/etcd" --data-dir "$work/etcd" --unsafe-no-fsync --listen-peer-urls http://127.0.0.1:12380 \
+"$etcd" --data-dir "$work/etcd" --unsafe-no-fsync --listen-peer-urls http://127.0.0.1:12380 \
     --listen-client-urls http://127.0.0.1:12379 --advertise-client-urls http://127.0.0.1:12379 > "$work/etcd.log" 2>&1 &
 pids=$!
-"$build/kubernetes/bin/kube-apiserver" --etcd-servers=http://127.0.0.1:12379 --cert-dir="$work" \
+"$apiserver" --etcd-servers=http://127.0.0.1:12379 --cert-dir="$work" \
     --bind-address=127.0.0.1 --secure-port=16443 --advertise-address=192.0.2.1 --feature-gates="$gates" \
     --service-cluster-ip-range=10.43.0.0/16 --allow-privileged --authorization-mode=Node,RBAC \
     --enable-admission-plugins=NodeRestriction --token-auth-file="$work/tokens.csv" \

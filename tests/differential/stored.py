@@ -35,7 +35,7 @@ TIMEOUT_SECONDS = 120
 
 def datastore() -> dict[str, bytes]:
     """All keys of the reference's etcd."""
-    command = [BUILD / "oracle/bin/etcdctl", "--endpoints=127.0.0.1:12379", "get", "--prefix", "/registry/", "-wjson"]
+    command = [BUILD / "tools/etcd/bin/etcdctl", "--endpoints=127.0.0.1:12379", "get", "--prefix", "/registry/", "-wjson"]
     pairs = json.loads(subprocess.run(command, capture_output=True, check=True).stdout)["kvs"]
     return {base64.b64decode(pair["key"]).decode(): base64.b64decode(pair["value"]) for pair in pairs}
 
@@ -86,7 +86,7 @@ def record_workloads(client: Client, kubeconfig: str) -> None:
     client.send("PATCH", "/api/v1/nodes/n1", {"spec": {"taints": None}}, "merge-patch+json")
     client.send("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
     flags = ["--controllers=deployment,replicaset,daemonset,statefulset", "--leader-elect=false", "--secure-port=0"]
-    command = [BUILD / "kubernetes/bin/kube-controller-manager", f"--kubeconfig={kubeconfig}", *flags]
+    command = [BUILD / "tools/kubernetes/bin/kube-controller-manager", f"--kubeconfig={kubeconfig}", *flags]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as manager:
         try:
             for image in ("app:1", "app:2"):

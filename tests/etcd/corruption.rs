@@ -59,7 +59,7 @@ async fn damage_is_never_served() {
     }
     let seed = Rng::seed_from_env("SKIFF_CORRUPTION_SEED");
     println!("SKIFF_CORRUPTION_SEED={seed}");
-    let rounds: u64 = settings::number("SKIFF_CORRUPTION_ROUNDS", 40);
+    let rounds: u64 = settings::number("SKIFF_CORRUPTION_ROUNDS", settings::scaled(12, 40));
     let mut rng = Rng::new(seed);
     let scratch = Scratch::new("corruption");
     let mut member = Member::single(subject, &scratch.path().join("m")).await.expect("it starts");

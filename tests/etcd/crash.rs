@@ -20,7 +20,7 @@ fn subject() -> Program {
 async fn nothing_acknowledged_is_lost() {
     let seed = Rng::seed_from_env("SKIFF_CRASH_SEED");
     println!("SKIFF_CRASH_SEED={seed}");
-    let seconds = settings::number("SKIFF_CRASH_SECONDS", 90);
+    let seconds = settings::number("SKIFF_CRASH_SECONDS", settings::scaled(15, 90));
     let scratch = Scratch::new("crash");
     let options = ClusterOptions::three(subject()).with_relays();
     let mut cluster = Cluster::start(options, scratch.path()).await.expect("the cluster starts");

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use skiff_test_support::cluster::retry;
 use skiff_test_support::disk::{free, leave_free};
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::pb::etcdserverpb::*;
+use skiff_test_support::tools::Finished;
 use skiff_test_support::wait::{Poll, expect_that};
 use skiff_test_support::{Client, Cluster, ClusterOptions, Member, Program, Rng, Scratch};
 use tonic::Code;
@@ -16,8 +18,6 @@ use tonic::Code;
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Where the child finds its folder.
 const DIR: &str = "SKIFF_TEST_SMALL_DISK";
-/// The exit code of a child that may not mount.
-const CANNOT: i32 = 77;
 const MIB: usize = 1 << 20;
 /// Bytes of a value that no compression makes smaller.
 const VALUE: usize = 100 << 10;
@@ -31,34 +31,20 @@ fn in_a_child(test: &str, member: &str, mib: usize) {
     if subject().is_etcd() {
         return;
     }
+    require(Need::UserNamespaces);
     let scratch = Scratch::new("full-disk");
     let data = scratch.path().join(member).join("data");
     fs::create_dir_all(&data).expect("a folder");
-    let script = format!(
-        "mount -t tmpfs -o size={mib}m tmpfs '{}' || exit {CANNOT}; exec timeout 400 \"$0\" \"$@\"",
-        data.display()
-    );
+    let script =
+        format!("mount -t tmpfs -o size={mib}m tmpfs '{}' && exec timeout 400 \"$0\" \"$@\"", data.display());
     let mut child = Command::new("unshare");
     child.args(["--map-root-user", "--mount", "sh", "-c", &script]);
     child.arg(std::env::current_exe().expect("this program"));
     child
         .args(["--exact", "--ignored", "--nocapture", &format!("full_disk::{test}")])
         .env(DIR, scratch.path());
-    let cannot = match child.output() {
-        Ok(output) if output.status.success() => {
-            let said = String::from_utf8_lossy(&output.stdout);
-            assert!(said.contains("running 1 test"), "there is no test {test}:\n{said}");
-            return;
-        }
-        Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            let refused = output.status.code() == Some(CANNOT) || said.contains("unshare failed");
-            assert!(refused, "{}\n{said}", String::from_utf8_lossy(&output.stdout));
-            said
-        }
-        Err(error) => error.to_string(),
-    };
-    eprintln!("*** {test} WAS NOT RUN: this system does not let it mount a file system: {cannot}");
+    let said = Finished::from(child.output().expect("unshare starts")).ok();
+    assert!(said.contains("running 1 test"), "there is no test {test}:\n{said}");
 }
 
 fn child_dir() -> Option<PathBuf> {

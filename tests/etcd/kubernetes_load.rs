@@ -152,7 +152,7 @@ async fn watch(client: Client, from: i64, until: Arc<AtomicU64>) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_api_servers_load() {
-    let objects = settings::number("SKIFF_KUBERNETES_OBJECTS", 100_000);
+    let objects = settings::number("SKIFF_KUBERNETES_OBJECTS", settings::scaled(10_000, 100_000));
     let subject = Program::subject(env!("CARGO_BIN_EXE_skiff"));
     let is_etcd = subject.is_etcd();
     let scratch = Scratch::new("kubernetes");

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use skiff_test_support::needs::Need;
 use skiff_test_support::pb::etcdserverpb::{PutRequest, RangeRequest};
-use skiff_test_support::tools::build_dir;
 use skiff_test_support::{Cluster, ClusterOptions, Fault, Program, Scratch};
 
 /// What etcd's well-known dashboards ask for (its own, and number 3070 of Grafana's collection), with
@@ -205,10 +205,7 @@ fn what_an_expression_asks_for_is_understood() {
 
 #[test]
 fn the_rules_are_valid_and_fire_when_they_should() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join("promtool.sh");
-    let status = Command::new("sh").arg(&script).status().expect("a shell");
-    assert!(status.success(), "{} could not get promtool", script.display());
-    let promtool = build_dir().join("promtool").join("promtool");
+    let promtool = Need::Promtool.program("promtool");
     for arguments in [
         ["check", "rules", "rules.yaml"],
         ["test", "rules", "rules_test.yaml"],

@@ -5,7 +5,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use prost::Message;
+use skiff_test_support::needs::{Need, has};
 use skiff_test_support::pb::etcdserverpb::PutRequest;
+use skiff_test_support::tools::Finished;
 use skiff_test_support::{Member, Program, Scratch};
 
 /// The format, as far as it is looked at.
@@ -203,16 +205,13 @@ fn profile_of_a_second(member: &Member) -> Vec<u8> {
 
 /// What Go's own tool reads in a profile; `None` without it.
 fn top(path: &std::path::Path) -> Option<String> {
-    match Command::new("go").args(["tool", "pprof", "-top", "-nodecount=300"]).arg(path).output() {
-        Ok(output) => {
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            Some(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
-        Err(error) => {
-            eprintln!("go is not here to read the profile: {error}");
-            None
-        }
-    }
+    has(Need::Go).then(|| {
+        let mut go = Command::new(Need::Go.program("go"));
+        Finished::from(
+            go.args(["tool", "pprof", "-top", "-nodecount=300"]).arg(path).output().expect("go runs"),
+        )
+        .ok()
+    })
 }
 
 #[tokio::test]

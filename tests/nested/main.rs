@@ -1,5 +1,5 @@
 //! Clusters within a cluster as their users meet them: the chart under the real Helm, `skiff cluster`, and the real
-//! kubectl, on the hosts of `skiff-testbed`. Needs root and `scripts/runtime.sh`.
+//! kubectl, on the hosts of `skiff-testbed`. Needs root.
 
 mod faults;
 mod isolation;
@@ -7,9 +7,8 @@ mod manifests;
 mod shared;
 mod virtual_mode;
 
-use std::sync::LazyLock;
-
 use serde_json::Value;
+use skiff_test_support::needs::Fixture;
 use skiff_testbed::nested::{Guest, HostCluster};
 use skiff_testbed::{BUSYBOX, Kubectl, Options, eventually, expect_eq, require, tour};
 
@@ -17,7 +16,7 @@ use skiff_testbed::{BUSYBOX, Kubectl, Options, eventually, expect_eq, require, t
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 
 /// A server and an agent, with Traefik. Never dropped: the hosts end with the test program.
-static HOST: LazyLock<HostCluster> = LazyLock::new(|| {
+static HOST: Fixture<HostCluster> = Fixture::new(|| {
     let options = Options { agents: 1, traefik: true, images: tour::images(), ..Options::default() };
     HostCluster::start(SKIFF.as_ref(), options)
 });

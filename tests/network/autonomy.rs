@@ -126,6 +126,7 @@ fn an_agent_that_reboots_without_a_server_serves_again() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_server_that_reboots_without_a_quorum_serves_again_soak() {
     let cluster = Cluster::start(
         SKIFF.as_ref(),

@@ -92,6 +92,7 @@ fn pods_outlive_a_reload_of_the_firewall_and_new_or_missing_addresses() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn an_agent_returns_to_its_first_address_and_with_autonomy_boots_without_one_soak() {
     let cluster = shared::start(Options { agents: 1, node_args: &["--node-autonomy"], ..Options::default() });
     let (ns, agent) = (cluster.namespace("uplinks"), cluster.worker());
@@ -120,6 +121,7 @@ fn an_agent_returns_to_its_first_address_and_with_autonomy_boots_without_one_soa
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn one_of_three_servers_follows_its_address_and_still_counts_for_the_quorum_soak() {
     let cluster = shared::start(Options { servers: 3, ..Options::default() });
     let moved = &cluster.servers[1];

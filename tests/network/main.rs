@@ -1,5 +1,5 @@
 //! The cluster network as its users meet it: real pods on the hosts of `skiff-testbed`, and real connections
-//! between them. Needs root and `scripts/runtime.sh`.
+//! between them. Needs root.
 //!
 //! Most tests share two clusters ([`shared`]); those that damage theirs start their own.
 

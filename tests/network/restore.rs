@@ -127,6 +127,7 @@ fn a_restored_snapshot_ends_in_a_whole_cluster() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_database_that_is_rolled_back_without_skiff_ends_in_a_whole_cluster_soak() {
     restore_older_data(
         Some("sqlite:///var/lib/state.db"),

@@ -2,14 +2,14 @@
 //! never stop their nodes or damage their rules, and each takes node ports and host ports of its own.
 
 use std::net::IpAddr;
-use std::sync::LazyLock;
 
 use serde_json::Value;
+use skiff_test_support::needs::Fixture;
 use skiff_testbed::{Cluster, Echo, Families, Namespace, Netns, Node, Options, Pod, items, text};
 
 /// Never dropped: the hosts end with the test program.
-static VXLAN: LazyLock<Cluster> = LazyLock::new(|| start(three_hosts(&[])));
-static HOST_GW: LazyLock<Cluster> = LazyLock::new(|| start(three_hosts(&["--flannel-backend=host-gw"])));
+static VXLAN: Fixture<Cluster> = Fixture::new(|| start(three_hosts(&[])));
+static HOST_GW: Fixture<Cluster> = Fixture::new(|| start(three_hosts(&["--flannel-backend=host-gw"])));
 
 /// The port at which an [`EchoPod`] answers.
 pub(crate) const PORT: u16 = 8080;

@@ -108,6 +108,7 @@ fn a_lone_server_extends_its_leases_and_recovers_from_a_boot_in_1970_and_from_a_
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn an_agent_runs_its_pods_while_it_or_its_server_is_in_1970_soak() {
     let clock = Clock::new();
     let options =
@@ -145,6 +146,7 @@ fn an_agent_runs_its_pods_while_it_or_its_server_is_in_1970_soak() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_lone_servers_node_stays_ready_between_its_rare_renewals_soak() {
     let cluster = Cluster::start(SKIFF.as_ref(), Options::default());
     let lease = || cluster.api.get("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1");

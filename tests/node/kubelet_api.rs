@@ -1,6 +1,7 @@
 //! The API server's proxies, and the kubelet's own port: its authorization, and its stats and metrics.
 
 use serde_json::{Value, json};
+use skiff_test_support::needs::{self, Need};
 use skiff_testbed::{eventually, expect_eq, items, require};
 
 use crate::shared::{Scenario, WEB, assert_contains, scenario};
@@ -125,6 +126,7 @@ fn the_summary_shows_what_a_pod_uses() {
 
 #[test]
 fn metrics_show_what_a_pod_uses() {
+    needs::require(Need::Containerd2);
     let ns = scenario("metrics");
     ns.run_pod("busy", BUSY);
     ns.create_pod("exits", "{restartPolicy: Never, containers: [{command: [sh, -c, 'exit 77']}]}");

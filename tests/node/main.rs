@@ -1,5 +1,5 @@
 //! The node as its users meet it: real containerd, runc and CNI plugins, and an unmodified kubectl, on the
-//! hosts of `skiff-testbed`. Needs root and `scripts/runtime.sh`.
+//! hosts of `skiff-testbed`. Needs root.
 //!
 //! Most tests share one cluster ([`shared`]); those that damage theirs start their own. They mostly wait, so
 //! they are quickest with more threads than cores: `--test-threads=6`.

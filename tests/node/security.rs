@@ -1,5 +1,6 @@
 //! Security contexts, sysctls and namespaces.
 
+use skiff_test_support::needs::{self, Need};
 use skiff_testbed::{Image, text};
 
 use crate::shared::{SHARED, assert_contains, assert_lines, scenario};
@@ -115,6 +116,7 @@ fn namespaces_are_shared_as_the_spec_says() {
 
 #[test]
 fn root_in_a_user_namespace_is_another_user_on_the_node() {
+    needs::require(Need::Containerd2);
     let ns = scenario("user-namespace");
     let spec = "
         hostUsers: false

@@ -4,8 +4,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::{LazyLock, mpsc};
+use std::sync::mpsc;
 
+use skiff_test_support::needs::Fixture;
 use skiff_testbed::{Cluster, Namespace, Node, Options, Registry, eventually, expect_eq};
 
 /// `mirror.test` is served by the second registry, with credentials that every pod may use.
@@ -38,7 +39,7 @@ pub(crate) struct Shared {
 }
 
 /// Never dropped: the hosts end with the test program.
-pub(crate) static SHARED: LazyLock<Shared> = LazyLock::new(|| {
+pub(crate) static SHARED: Fixture<Shared> = Fixture::new(|| {
     let options = Options {
         agents: 1,
         kubelet_args: &[

@@ -2,6 +2,7 @@
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
+use skiff_test_support::needs::{self, Need};
 use skiff_testbed::{Image, eventually, expect_eq};
 
 use crate::shared::{SHARED, Scenario, assert_lines, scenario, wait_cleaned_up};
@@ -190,6 +191,7 @@ fn sub_paths_are_created_and_their_content_outlives_the_pod() {
 
 #[test]
 fn an_image_is_pulled_and_mounted_read_only() {
+    needs::require(Need::Containerd2);
     let ns = scenario("image-volume");
     let image =
         Image::busybox(&format!("{}/model:1", SHARED.registry.host())).file("/data/weights", "heavy\n");

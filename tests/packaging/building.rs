@@ -33,6 +33,40 @@ fn no_test_adds_a_feature_to_a_dependency_of_make_run() {
 }
 
 #[test]
+fn make_test_compiles_no_crate_with_other_features_than_make_test_all() {
+    let crates = |selection: &str| -> BTreeSet<String> {
+        let tree = format!(
+            "cargo tree --frozen --prefix=none --format='{{p}} {{f}}' --edges=normal,dev {selection}"
+        );
+        let tree = run(Command::new("bash").args(["-c", &tree]).current_dir(checkout()));
+        tree.ok().lines().map(|line| line.replace(" (*)", "")).collect()
+    };
+    let script = fs::read_to_string(checkout().join("scripts/test.sh")).unwrap();
+    let packages =
+        script.split(['(', ' ']).find(|word| word.starts_with("--package=")).expect("the first tier");
+    let twice = &crates(packages) - &crates("--workspace");
+    assert!(twice.is_empty(), "{twice:#?}");
+}
+
+#[test]
+fn a_program_is_told_where_its_shared_rocksdb_is() {
+    let scratch = Scratch::new("rpath");
+    fs::write(scratch.path().join("librocksdb.so"), "").unwrap();
+    let folder = scratch.path().display();
+    let rpath = format!(" -Clink-arg=-Wl,-rpath,{folder}");
+    for (arguments, added) in [
+        (format!("--crate-type bin --emit=dep-info,link -L native={folder}"), rpath.as_str()),
+        (format!("--test --emit=dep-info,link -L native={folder}"), &rpath),
+        (format!("--crate-type bin --emit=dep-info,metadata -L native={folder}"), ""),
+        ("--crate-type bin --emit=dep-info,link".to_owned(), ""),
+    ] {
+        let mut wrapper = Command::new(checkout().join("scripts/rustc.sh"));
+        wrapper.env("ROCKSDB_LIB_DIR", scratch.path()).arg("echo").args(arguments.split(' '));
+        assert_eq!(run(&mut wrapper).ok().trim(), format!("{arguments}{added}"));
+    }
+}
+
+#[test]
 fn only_test_programs_of_the_dev_profile_lose_their_optimisation() {
     for (name, arguments, added) in [
         ("api", "-C opt-level=1 -C lto=off --test", " -C opt-level=0"),

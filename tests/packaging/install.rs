@@ -3,6 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use skiff_test_support::needs::Need;
+
 use crate::machine::{Init, Machine};
 use crate::{SKIFF, checkout, run};
 
@@ -228,7 +230,7 @@ fn systemd_and_shellcheck_have_nothing_against_what_is_written() {
     // The unit names the binary of another machine.
     let unit = machine.path("/srv/skiff-one.service");
     std::fs::write(&unit, written.replace("/usr/local/bin/skiff", SKIFF)).unwrap();
-    let mut analyze = Command::new("systemd-analyze");
+    let mut analyze = Command::new(Need::Systemd.program("systemd-analyze"));
     let verified = run(analyze.args(["verify", "--man=no", "--recursive-errors=no"]).arg(&unit));
     assert!(verified.code == 0 && verified.stderr.is_empty(), "{}", verified.stderr);
     for setting in ["Type=notify", "KillMode=process", "Delegate=yes", "Restart=always", "TimeoutStartSec=0"]
@@ -238,7 +240,7 @@ fn systemd_and_shellcheck_have_nothing_against_what_is_written() {
 
     let scripts = ["skiff-killall.sh", "skiff-one-uninstall.sh"];
     let paths = scripts.map(|name| machine.path("/usr/local/bin").join(name));
-    run(Command::new("shellcheck").arg("--severity=warning").args(paths)).ok();
+    run(Command::new(Need::ShellCheck.program("shellcheck")).arg("--severity=warning").args(paths)).ok();
 }
 
 /// The uninstall script, and the purge of the Debian package.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use skiff_test_support::Scratch;
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::scratch::write_script;
 use skiff_test_support::tools::Finished;
 
@@ -20,6 +21,14 @@ const GIVEN: &str = "srv";
 const ASKED: &str = "srv/asked";
 /// Mounted while something runs there.
 const MOUNTED: [&str; 6] = ["proc", "dev", "lib", "lib64", "usr/lib", "usr/lib64"];
+
+/// Where the binary finds a shared RocksDB; empty if it has a static one.
+fn rocksdb_folder() -> PathBuf {
+    let libraries = run(Command::new("ldd").arg(SKIFF)).stdout;
+    let library =
+        libraries.split_whitespace().find(|word| word.starts_with('/') && word.contains("librocksdb"));
+    library.and_then(|path| Path::new(path).parent()).map(Path::to_owned).unwrap_or_default()
+}
 
 /// Which init the machine has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +47,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// A machine on which skiff was never installed.
     pub(crate) fn new(init: Init) -> Machine {
+        [Need::Root, Need::Namespaces, Need::Busybox].into_iter().for_each(require);
         let scratch = Scratch::new("machine");
         let root = scratch.path();
         for folder in ["bin", "sbin", "etc", "run", "tmp", "usr/local/bin", "var/lib", "var/log", GIVEN]
@@ -113,7 +123,7 @@ impl Machine {
             .arg(SKIFF)
             .arg(format!("ip link set lo up; {script}"))
             // An installed RocksDB may be a shared library outside of the standard directories.
-            .arg(option_env!("ROCKSDB_LIB_DIR").unwrap_or_default())
+            .arg(rocksdb_folder())
             .stdin(Stdio::null()))
     }
 

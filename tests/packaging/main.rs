@@ -7,6 +7,7 @@ mod layers;
 mod links;
 mod machine;
 mod manual;
+mod needs;
 mod released;
 mod runtime;
 mod shells;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use skiff_test_support::Scratch;
+use skiff_test_support::needs::Need;
 use skiff_test_support::tools::Finished;
 
 /// The binary under test.
@@ -25,9 +27,8 @@ fn checkout() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Runs a program that `scripts/deps.sh test` installs.
 fn run(command: &mut Command) -> Finished {
-    command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; make deps-test installs it")).into()
+    command.output().unwrap_or_else(|error| panic!("{command:?}: {error}")).into()
 }
 
 /// All shell scripts of the project.
@@ -40,7 +41,7 @@ fn scripts() -> Vec<PathBuf> {
 fn shellcheck_finds_nothing_in_the_scripts() {
     let scripts = scripts();
     assert!(scripts.len() > 8 && scripts.contains(&PathBuf::from("install.sh")), "{scripts:?}");
-    let mut shellcheck = Command::new("shellcheck");
+    let mut shellcheck = Command::new(Need::ShellCheck.program("shellcheck"));
     shellcheck.args(["--severity=warning", "--external-sources", "--source-path=SCRIPTDIR"]);
     run(shellcheck.current_dir(checkout()).args(scripts)).ok();
 }
@@ -56,13 +57,15 @@ fn manual_pages_are_made_for_every_command_and_are_well_formed() {
         assert!(pages.contains(&scratch.path().join(format!("{name}.1"))), "{name}");
     }
     // Pages are made from the flags and have no date of their own.
-    let mut mandoc = Command::new("mandoc");
+    let mut mandoc = Command::new(Need::Mandoc.program("mandoc"));
     let found = run(mandoc.args(["-T", "lint", "-W", "warning"]).args(&pages));
     let wrong: Vec<&str> = found.stdout.lines().filter(|line| !line.contains("missing date")).collect();
     assert!(wrong.is_empty() && found.stderr.is_empty(), "{wrong:#?}{}", found.stderr);
 
-    let page =
-        run(Command::new("mandoc").args(["-T", "ascii"]).arg(scratch.path().join("skiff-server.1"))).ok();
+    let page = run(Command::new(Need::Mandoc.program("mandoc"))
+        .args(["-T", "ascii"])
+        .arg(scratch.path().join("skiff-server.1")))
+    .ok();
     // Bold letters are typed twice.
     let page: String = page.chars().fold(String::new(), |mut page, c| {
         if c == '\u{8}' {

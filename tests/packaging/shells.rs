@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use skiff_test_support::Scratch;
+use skiff_test_support::needs::{Need, require};
 
 use crate::{SKIFF, checkout, run};
 
@@ -38,6 +39,7 @@ fn bash_completes() {
 
 #[test]
 fn zsh_completes() {
+    require(Need::Zsh);
     let scratch = Scratch::new("zsh");
     std::fs::write(scratch.path().join("a-file"), "").unwrap();
     let complete = |line: &str| {
@@ -67,6 +69,7 @@ fn scripts_of_earlier_releases_get_their_answers() {
 
 #[test]
 fn fish_completes() {
+    require(Need::Fish);
     let scratch = Scratch::new("fish");
     std::fs::write(scratch.path().join("a-file"), "").unwrap();
     let complete = |line: &str| {

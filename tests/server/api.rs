@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use skiff_test_support::needs::Need;
 use skiff_test_support::{Scratch, tools};
 
 use crate::hosts::{Host, Lab};
@@ -312,7 +313,7 @@ fn a_user_with_a_certificate_may_what_a_manifest_says() {
     host.start(&[]);
     host.ready();
     let (key, request) = (host.dir.join("jane.key"), host.dir.join("jane.csr"));
-    let made = Command::new("openssl")
+    let made = Command::new(Need::OpenSsl.program("openssl"))
         .args(["req", "-new", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=jane/O=guests/O=crew"])
         .args(["-keyout".as_ref(), key.as_os_str(), "-out".as_ref(), request.as_os_str()])
         .output()

@@ -1,8 +1,7 @@
 //! The recorded sample of `tests/differential`: changed objects get kube-apiserver's answers.
 
-use std::process::Command;
-
 use skiff_test_support::Scratch;
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::tools::Finished;
 
 use crate::hosts::Lab;
@@ -12,7 +11,7 @@ const RECORDING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/differential
 
 #[test]
 fn the_recorded_cases_get_the_answers_of_kube_apiserver() {
-    Finished::from(Command::new(RUN).arg("--install").output().expect("the script runs")).ok();
+    require(Need::PyYaml);
     let scratch = Scratch::new("server");
     let lab = Lab::new(scratch.path());
     let mut host = lab.host(1);

@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use skiff_test_support::needs::{Need, require};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -35,6 +36,7 @@ pub(crate) struct Relay(Child);
 impl Relay {
     pub(crate) fn start(host: &Host, from: &str, to: &str) -> Relay {
         use std::os::unix::process::CommandExt;
+        require(Need::Socat);
         let mut command = host.command("socat");
         command.args(["-t", HALF_CLOSED, "-b", PIECE, from, to]).stderr(Stdio::null()).process_group(0);
         Relay(command.spawn().expect("socat starts"))

@@ -126,7 +126,9 @@ fn after_a_power_cut_any_order_does() {
     let mut hosts = cluster(&lab, 3);
     let traffic = Traffic::start(&lab, &hosts);
     let orders = [[2, 1, 0], [0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1]];
-    for order in orders.into_iter().take(settings::number("SKIFF_START_ORDERS", orders.len())) {
+    for order in
+        orders.into_iter().take(settings::number("SKIFF_START_ORDERS", settings::scaled(2, orders.len())))
+    {
         traffic.goes_on(&format!("all run, before {order:?}"));
         hosts.iter_mut().for_each(Host::kill);
         let [first, second, third] = order;

@@ -1,6 +1,7 @@
 //! What happens to machines: nobody answers them, their disk is slow.
 
 use skiff_test_support::disk::SlowDisk;
+use skiff_test_support::needs::{Need, has};
 
 use super::hosts::Host;
 
@@ -26,11 +27,8 @@ fn between(hosts: &[Host], index: usize) -> impl Iterator<Item = (&Host, &Host)>
     hosts.iter().filter(|host| host.name != one.name).map(move |other| (one, other))
 }
 
-/// Slows down the disk of a host; `None`, said loudly, where this system cannot.
+/// Slows down the disk of a host; `None` where this system cannot.
 pub(crate) fn slow_disk(host: &mut Host, writes_per_second: u32) -> Option<SlowDisk> {
-    if !SlowDisk::possible() {
-        eprintln!("*** SLOW DISKS WERE NOT TRIED: this system does not limit writes");
-        return None;
-    }
-    Some(SlowDisk::new(host.pid(), &host.dir, writes_per_second).expect("a slow disk"))
+    has(Need::IoThrottling)
+        .then(|| SlowDisk::new(host.pid(), &host.dir, writes_per_second).expect("a slow disk"))
 }

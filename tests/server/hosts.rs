@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::hosts::{Bridge, done};
+use skiff_test_support::needs::Need;
 use skiff_test_support::wait::Poll;
 
 const POLL: Poll = Poll { timeout: Duration::from_secs(90), interval: Duration::from_millis(25) };
@@ -185,7 +186,7 @@ impl Host {
 
     /// What curl gets here.
     pub(crate) fn curl(&self, line: &str) -> String {
-        let script = format!("exec curl -s -k -m 40 {line}");
+        let script = format!("exec {} -s -k -m 40 {line}", Need::Curl.program("curl").display());
         let output = self.command("sh").args(["-c", &script]).output().expect("curl runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }

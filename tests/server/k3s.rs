@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use skiff_test_support::databases::{Disk, PostgresServer};
+use skiff_test_support::needs::Need;
 use skiff_test_support::tools::{Finished, kubernetes, oracle};
 
 use super::*;
@@ -39,7 +40,11 @@ fn a_database_of_k3s_is_named_and_not_changed() {
     let (server, db) = (host.server_dir(), host.server_dir().join("db"));
     fs::create_dir_all(&db).unwrap();
     Finished::from(
-        Command::new("python3").args(["-c", KILLED_K3S]).arg(db.join("state.db")).output().unwrap(),
+        Command::new(Need::Python.program("python3"))
+            .args(["-c", KILLED_K3S])
+            .arg(db.join("state.db"))
+            .output()
+            .unwrap(),
     )
     .ok();
     assert!(fs::metadata(db.join("state.db-wal")).unwrap().len() > 0);

@@ -93,6 +93,7 @@ fn the_node_outlives_rotations_a_reset_and_the_loss_of_its_network() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_deleted_server_stops_its_pods_and_returns_with_a_restart_soak() {
     let cluster = Cluster::start(Path::new(SKIFF), Options { servers: 2, ..Options::default() });
     let second = cluster.nodes().nth(1).unwrap();

@@ -164,6 +164,7 @@ fn the_only_server_stays_whatever_its_name() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_dead_voter_is_removed_once_it_is_replaced_soak() {
     let scratch = Scratch::new("replacing");
     let lab = Lab::new(scratch.path());
@@ -211,6 +212,7 @@ fn a_service_removes_itself_stays_out_and_returns_without_a_member() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn deleting_every_node_at_once_leaves_one_voter_soak() {
     let scratch = Scratch::new("replacing");
     let lab = Lab::new(scratch.path());
@@ -236,6 +238,7 @@ fn deleting_every_node_at_once_leaves_one_voter_soak() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_server_on_a_database_leaves_when_it_stops_after_its_node_was_deleted_soak() {
     let scratch = Scratch::new("replacing");
     let lab = Lab::new(scratch.path());

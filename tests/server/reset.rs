@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use skiff_test_support::Scratch;
+use skiff_test_support::settings::{number, scaled};
 
 use super::hosts::{Host, Lab, eventually};
 use super::{FIRST, cluster};
@@ -188,7 +189,7 @@ fn a_restore_that_is_killed_leaves_the_old_data_or_the_new() {
     let whole = begun.elapsed();
     host.start(&[]);
     host.ready();
-    let attempts: u32 = std::env::var("SKIFF_RESET_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(12);
+    let attempts: u32 = number("SKIFF_RESET_KILLS", scaled(3, 12));
     let (mut old, mut new) = (0, 0);
     for attempt in 1..=attempts {
         host.etcdctl("put state old").expect("a write");

@@ -188,7 +188,8 @@ fn certificates_of_a_minute_are_renewed_under_load() {
         let servers = hosts.iter().flat_map(|host| files.map(|file| host.read(&format!("tls/{file}"))));
         servers.chain(agents.iter().map(|agent| agent.read("client-kubelet.crt"))).collect()
     };
-    for generation in 1..=settings::number("SKIFF_RENEWALS", 3) {
+    // The second renewal comes after the first certificates have expired.
+    for generation in 1..=settings::number("SKIFF_RENEWALS", settings::scaled(2, 3)) {
         let before = now();
         eventually(&format!("generation {generation} is renewed"), || {
             match before.iter().zip(now()).filter(|(before, now)| *before == now).count() {

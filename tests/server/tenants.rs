@@ -41,6 +41,7 @@ fn a_server_with_little_memory_refuses_the_namespace_that_fills_it() {
 }
 
 #[test]
+#[ignore = "run by make soak"]
 fn a_deleted_agent_stops_its_pods_and_returns_with_a_restart_soak() {
     let cluster = Cluster::start(
         Path::new(SKIFF),

@@ -76,7 +76,7 @@ async fn nothing_acknowledged_is_lost_on_sqlite() {
 async fn crash(endpoint: &str, servers: usize, database: &mut dyn Victim) {
     let seed = Rng::seed_from_env("SKIFF_CRASH_SEED");
     println!("SKIFF_CRASH_SEED={seed}");
-    let seconds = settings::number("SKIFF_CRASH_SQL_SECONDS", 25);
+    let seconds = settings::number("SKIFF_CRASH_SQL_SECONDS", settings::scaled(6, 25));
     let scratch = Scratch::new("crash-sql");
     let program = Program::Kine { binary: env!("CARGO_BIN_EXE_skiff").into(), endpoint: endpoint.to_owned() };
     let mut members: Vec<Member> = (0..servers)

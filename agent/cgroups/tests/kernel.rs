@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::{fs, io::BufRead, io::BufReader, io::Write};
 
 use skiff_cgroups::{Cgroups, Driver, Limits, Qos, mountinfo};
+use skiff_test_support::needs::{Need, require};
 
 /// The test's cgroup root, in every hierarchy.
 struct Root(Vec<PathBuf>);
@@ -22,6 +23,7 @@ impl Drop for Root {
 
 #[test]
 fn a_pod_is_limited_measured_and_removed() {
+    require(Need::Cgroups);
     let name = format!("skiff-cgroups-test-{}", std::process::id());
     let mounts = mountinfo::read().unwrap().into_iter();
     let hierarchies: Vec<_> = mounts
@@ -31,9 +33,8 @@ fn a_pod_is_limited_measured_and_removed() {
         .map(|mount| mount.mount_point)
         .collect();
     let root = Root(hierarchies.iter().map(|hierarchy| hierarchy.join(&name)).collect());
-    if root.0.is_empty() || root.0.iter().any(|dir| fs::create_dir(dir).is_err()) {
-        assert!(std::env::var_os("CI").is_none(), "this test needs root and writable cgroups");
-        return eprintln!("skipped: needs root and writable cgroups");
+    for dir in &root.0 {
+        fs::create_dir(dir).unwrap();
     }
     let cgroups = Cgroups::detect(Driver::Cgroupfs, &format!("/{name}")).unwrap();
     let allocatable = Limits { memory: Some(1 << 30), pids: Some(i64::MAX), ..Limits::default() };

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::wait::Poll;
 
 /// A network namespace, kept by a process that ends with the test.
@@ -15,6 +16,7 @@ pub(crate) struct Netns(Child);
 
 impl Netns {
     pub(crate) fn new() -> Netns {
+        [Need::Namespaces, Need::Nft, Need::Iptables].into_iter().for_each(require);
         let script = "ip link set lo up; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad; echo; exec cat";
         let mut command = Command::new("unshare");
         command.args(["-n", "sh", "-ec", script]).stdin(Stdio::piped()).stdout(Stdio::piped());

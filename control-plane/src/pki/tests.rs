@@ -9,6 +9,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use skiff_test_support::needs::Need;
 use skiff_token::CaBundle;
 
 use super::*;
@@ -118,7 +119,10 @@ fn custom_cas_are_used() {
 #[test]
 fn keys_of_older_tools_are_read() {
     let run = |arguments: &[&str]| {
-        let done = std::process::Command::new("openssl").args(arguments).output().expect("openssl runs");
+        let done = std::process::Command::new(Need::OpenSsl.program("openssl"))
+            .args(arguments)
+            .output()
+            .expect("openssl runs");
         assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
         done.stdout
     };
@@ -190,7 +194,7 @@ fn openssl_believes(dir: &Path, trusted: &[u8], shown: &[u8]) -> bool {
     let [roots, chain] = ["roots", "chain"].map(|name| dir.join(name));
     fs::write(&roots, trusted).unwrap();
     fs::write(&chain, shown).unwrap();
-    let verify = std::process::Command::new("openssl")
+    let verify = std::process::Command::new(Need::OpenSsl.program("openssl"))
         .args(["verify", "-CAfile"])
         .arg(&roots)
         .arg("-untrusted")

@@ -48,10 +48,9 @@ impl Server {
             Database::Sqlite => Server::Sqlite(format!("sqlite://{}", dir.join("state.db").display())),
             Database::Postgres => Server::Postgres(PostgresServer::start_with(Disk::Durable, settings)),
             Database::Mariadb => Server::Mariadb(MariadbServer::start_with(Disk::Durable, settings)),
-            Database::Mysql => Server::Mysql(
-                MysqlServer::start_with(Disk::Durable, settings)
-                    .ok_or("MySQL not found: run scripts/mysql.sh to install it")?,
-            ),
+            Database::Mysql => {
+                Server::Mysql(MysqlServer::start_with(Disk::Durable, settings).ok_or("MySQL not found")?)
+            }
         })
     }
 

@@ -6,6 +6,7 @@ use jepsen_tests::history::{
     Relation, Request, Target, Txn,
 };
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use crate::{found_by, model};
 
@@ -100,7 +101,7 @@ fn operation(call: &Call) -> Operation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(5_000))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(1_000, 5_000)))]
 
     #[test]
     fn it_says_what_trying_every_order_says(mut calls in prop::collection::vec(call(), 0..7)) {

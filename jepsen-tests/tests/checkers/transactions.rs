@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jepsen_tests::check::{Kind, check};
 use jepsen_tests::history::{Answer, Body, History, Operation, Outcome, Request, Step};
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use crate::{found, found_by};
 
@@ -129,7 +130,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_global_rejects: 100_000, ..ProptestConfig::with_cases(20_000) })]
+    #![proptest_config(ProptestConfig { max_global_rejects: 100_000, ..ProptestConfig::with_cases(scaled(1_000, 20_000)) })]
 
     #[test]
     fn what_is_found_cannot_be(

@@ -13,6 +13,7 @@ use skiff_kine_api::{ApiConfig, Direct, served};
 use skiff_store::clock::SystemClock;
 use skiff_store::engine::mem::MemEngine;
 use skiff_store::local::{LocalConfig, LocalStore};
+use skiff_test_support::settings::scaled;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tower::Service;
@@ -56,7 +57,7 @@ async fn seen(response: Response<Body>) -> Seen {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 250, max_shrink_iters: 200, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 250), max_shrink_iters: 200, ..Default::default() })]
 
     #[test]
     fn it_gives_the_same_answers(

@@ -3,19 +3,19 @@
 use std::process::{Output, Stdio};
 
 use crate::common::*;
+use skiff_test_support::needs::Need;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-/// Runs etcdctl; it comes with Debian's etcd-client (`make test` installs it).
 fn etcdctl(server: &Server, args: &[&str]) -> Command {
-    let mut command = Command::new("etcdctl");
+    let mut command = Command::new(Need::Etcdctl.program("etcdctl"));
     command.env("ETCDCTL_API", "3").arg(format!("--endpoints={}", server.address)).args(args);
     command.kill_on_drop(true);
     command
 }
 
 async fn run(server: &Server, args: &[&str]) -> Output {
-    within(etcdctl(server, args).output()).await.expect("start etcdctl: install etcd-client")
+    within(etcdctl(server, args).output()).await.expect("start etcdctl")
 }
 
 async fn ok(server: &Server, args: &[&str]) -> String {

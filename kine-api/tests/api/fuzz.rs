@@ -18,6 +18,7 @@ use skiff_store::conformance::fuzz::mutated;
 use skiff_store::engine::mem::MemEngine;
 use skiff_store::local::{LocalConfig, LocalStore};
 use skiff_store::pb::etcdserverpb::*;
+use skiff_test_support::settings::scaled;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tower::Service;
@@ -238,7 +239,7 @@ fn call(method: &str, mut body: Vec<u8>) -> Result<u16, String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, max_shrink_iters: 200, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 1500), max_shrink_iters: 200, ..Default::default() })]
 
     #[test]
     fn every_method_answers_strange_bytes_with_a_status(

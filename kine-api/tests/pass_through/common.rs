@@ -8,6 +8,7 @@ use std::time::Duration;
 use skiff_kine_api::pass_through::{Endpoint, Options, router};
 use skiff_kine_api::services::kv_client::KvClient;
 use skiff_store::pb::etcdserverpb::*;
+use skiff_test_support::needs::Need;
 pub use skiff_test_support::ports::free_port;
 use skiff_test_support::wait::{Poll, expect_contains};
 use tokio::sync::watch;
@@ -21,16 +22,9 @@ pub async fn within<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, future).await.expect("took too long")
 }
 
-/// A program of the real etcd; `tests/oracle.sh` fetches it.
+/// A program of the real etcd.
 pub fn program(name: &str) -> PathBuf {
-    let home = PathBuf::from(std::env::var_os("HOME").expect("HOME"));
-    let build = std::env::var_os("SKIFF_BUILD_DIR").map_or(home.join(".cache/skiff"), PathBuf::from);
-    let path = build.join("oracle/bin").join(name);
-    if !path.exists() {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/oracle.sh");
-        assert!(Command::new("sh").arg(script).status().unwrap().success(), "no etcd to test with");
-    }
-    path
+    Need::Etcd.program(name)
 }
 
 /// An etcd process, killed when dropped.

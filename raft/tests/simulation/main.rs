@@ -43,9 +43,6 @@ use crate::trace::Trace;
 /// Seeds that once found a bug.
 const REGRESSIONS: &[u64] = &[4_787_230_919_779_197_286, 4_787_230_919_779_197_300];
 
-/// Seeds run by each call of the tests, unless `SKIFF_SIM_SEEDS` says how many.
-const SEEDS: u64 = 20;
-
 /// Seeds within which a planted bug has to be found.
 const PLANTED_SEEDS: u64 = 12;
 
@@ -95,7 +92,7 @@ fn a_seed_is_one_history() {
 #[test]
 fn members_survive_any_trouble() {
     let mut sum = Report::default();
-    let count = number("SKIFF_SIM_SEEDS").unwrap_or(SEEDS);
+    let count = number("SKIFF_SIM_SEEDS").unwrap_or(skiff_test_support::settings::scaled(6, 20));
     for seed in REGRESSIONS.iter().copied().chain(0..count) {
         add(&mut sum, try_seed(seed));
     }

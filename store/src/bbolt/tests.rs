@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Write as _;
 
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use super::*;
 use crate::conformance::fuzz::mutated;
@@ -83,7 +84,7 @@ fn any_buckets() -> impl Strategy<Value = Buckets> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 64), ..ProptestConfig::default() })]
     #[test]
     fn what_is_written_is_read(buckets in any_buckets()) {
         prop_assert_eq!(read(written(&buckets)).unwrap(), buckets);

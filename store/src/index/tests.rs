@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use super::node::{MAX, Node};
 use super::*;
@@ -98,7 +99,7 @@ fn run(tree: &mut Tree<u32, u64>, model: &mut Model, step: &Step) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 128), ..ProptestConfig::default() })]
 
     #[test]
     fn behaves_as_a_map_and_clones_stay(steps in vec(step(2000), 1..120)) {

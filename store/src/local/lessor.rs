@@ -122,10 +122,10 @@ mod tests {
     fn leases_expire_in_order_and_once() {
         let mut lessor = Lessor::new(&[lease(1, 10, 0), lease(2, 10, 4)], S(100));
         lessor.apply(&LeaseChange::Granted(lease(3, 5, 0)), S(100));
-        assert_eq!(lessor.take_expired(S(103), 10), []);
+        assert_eq!(lessor.take_expired(S(103), 10), [0_i64; 0]);
         assert_eq!(lessor.take_expired(S(110), 2), [2, 3]);
         assert_eq!(lessor.take_expired(S(110), 2), [1]);
-        assert_eq!(lessor.take_expired(S(999), 2), []);
+        assert_eq!(lessor.take_expired(S(999), 2), [0_i64; 0]);
         lessor.retry(3);
         assert_eq!(lessor.take_expired(S(999), 2), [3]);
         lessor.apply(&LeaseChange::Revoked(3), S(999));
@@ -137,7 +137,7 @@ mod tests {
         let mut lessor = Lessor::new(&[lease(1, 10, 0)], S(0));
         assert_eq!(lessor.renew(1, S(9)), Some(10));
         assert_eq!(lessor.remaining(1, S(9)), Some(S(10)));
-        assert_eq!(lessor.take_expired(S(18), 9), []);
+        assert_eq!(lessor.take_expired(S(18), 9), [0_i64; 0]);
         assert_eq!(lessor.renew(1, S(19)), None);
         assert_eq!(lessor.take_expired(S(19), 9), [1]);
         assert_eq!(lessor.renew(1, S(19)), None);

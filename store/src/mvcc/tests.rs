@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use prost::Message;
 
@@ -431,7 +432,7 @@ fn hash_kv(mvcc: &Mvcc, revision: i64) -> (pb::HashKvResponse, u32) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 400), ..Default::default() })]
 
     #[test]
     fn agrees_with_the_model(steps in prop::collection::vec(step(), 1..60)) {
@@ -480,7 +481,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 100), ..Default::default() })]
 
     /// An index file, of whatever age, changes nothing but the time to open;
     /// with any byte flipped it is not used, or the flip was of no account.
@@ -634,7 +635,7 @@ fn a_space_alarm_refuses_what_takes_space_only() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 300), ..Default::default() })]
 
     /// A range in a transaction, after writes in the same one, reads the past
     /// as it reads it alone.

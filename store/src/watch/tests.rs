@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use super::batch::{event_bytes, key_of, revision_of};
 use super::*;
@@ -319,7 +320,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 2000), ..ProptestConfig::default() })]
     #[test]
     fn every_event_once_in_order(
         ops in prop::collection::vec(any_op(), 1..80),

@@ -1,7 +1,7 @@
 //! Runs models: small programs of a few threads, each many times, every time in another order of their steps.
 
-/// How often each model runs unless `SKIFF_SHUTTLE_RUNS` says so.
-const RUNS: usize = 2_000;
+use skiff_test_support::settings::{number, scaled};
+
 /// Changes of threads in the middle of something that a run of the second sort has.
 const CHANGES: usize = 3;
 
@@ -10,10 +10,7 @@ const CHANGES: usize = 3;
 /// # Panics
 /// When a model does, or its threads wait for each other; how to repeat that order is printed before.
 pub(crate) fn run(models: &'static [(&'static str, fn())]) {
-    let runs = match std::env::var("SKIFF_SHUTTLE_RUNS") {
-        Ok(text) => text.parse().expect("SKIFF_SHUTTLE_RUNS is a number"),
-        Err(_) => RUNS,
-    };
+    let runs: usize = number("SKIFF_SHUTTLE_RUNS", scaled(400, 2_000));
     let words: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     for &(name, model) in models {
         if !words.is_empty() && !words.iter().any(|word| name.contains(word.as_str())) {

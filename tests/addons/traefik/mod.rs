@@ -5,16 +5,16 @@ mod values;
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::LazyLock;
 
 use serde_json::Value;
+use skiff_test_support::needs::Fixture;
 use skiff_test_support::tools::{Finished, kubernetes};
 use skiff_traefik::Chart;
 
 const CURRENT: &str = include_str!("current.yaml");
 const EARLIER: &str = include_str!("earlier.yaml");
 
-static HELM: LazyLock<PathBuf> = LazyLock::new(|| kubernetes("helm"));
+static HELM: Fixture<PathBuf> = Fixture::new(|| kubernetes("helm"));
 
 fn parse_all(text: &str) -> Vec<Value> {
     let documents = skiff_apimachinery::yaml::parse_all(text).unwrap().into_iter();

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Two PostgreSQL servers under Patroni, which keeps its leader in etcd through the JSON gateway: the leader is
-# killed, the other takes over with all data, and the first comes back as its follower. Run by tests/patroni.rs:
-#     scenario.sh <folder of the venv> <host:port of etcd> <empty folder>
+# killed, the other takes over with all data, and the first comes back as its follower. Run by tests/etcd/clients.rs:
+#     scenario.sh <folder of the venv> <host:port of etcd> <empty folder> <four free ports>
 # PostgreSQL refuses to run as root: then the user `postgres` of Debian's package runs it.
 set -euo pipefail
-venv="$1" endpoint="$2" dir="$3"
+venv="$1" endpoint="$2" dir="$3" ports=("${@:4}")
 
 say() { printf 'patroni: %s\n' "$*" >&2; }
 die() {
@@ -46,10 +46,9 @@ finish() {
 trap finish EXIT
 trap 'exit 1' INT TERM
 
-free_port() { "$venv/bin/python" -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
 declare -A sql rest
 configure() { # configure <number>
-    sql[$1]="$(free_port)" rest[$1]="$(free_port)"
+    sql[$1]="${ports[$1 - 1]}" rest[$1]="${ports[$1 + 1]}"
     cat >"$dir/patroni$1.yml" <<YAML
 scope: skiff
 name: pg$1

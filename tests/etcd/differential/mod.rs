@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use pair::{Difference, Pair};
+use skiff_test_support::settings::scaled;
 use skiff_test_support::{Program, Rng};
 
 /// What the sequences of a block are about.
@@ -128,7 +129,7 @@ struct Run {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_equal_etcds() {
     let subject = Program::subject(env!("CARGO_BIN_EXE_skiff"));
-    let run = compare(subject, &KINDS, blocks(setting("SKIFF_DIFF_SEQUENCES", 1000))).await;
+    let run = compare(subject, &KINDS, blocks(setting("SKIFF_DIFF_SEQUENCES", scaled(250, 1000)))).await;
     let tally = run.tally.lock().expect("a worker of the test panicked");
     if run.only.is_none() {
         for what in SEEN {
@@ -145,7 +146,7 @@ mod over_sql {
 
     async fn answers_equal(endpoint: String) {
         let subject = Program::Kine { binary: env!("CARGO_BIN_EXE_skiff").into(), endpoint };
-        compare(subject, &[Keys, Queues, Keys], setting("SKIFF_DIFF_SQL_BLOCKS", 3)).await;
+        compare(subject, &[Keys, Queues, Keys], setting("SKIFF_DIFF_SQL_BLOCKS", scaled(1, 3))).await;
     }
 
     /// Skipped, said loudly, where there is no MySQL. Much of it is MariaDB's: one block is enough.

@@ -16,6 +16,7 @@ mod picked;
 use pair::Pair;
 use skiff_test_support::Rng;
 use skiff_test_support::http::Asked;
+use skiff_test_support::settings::scaled;
 
 fn setting(name: &str, default: u64) -> u64 {
     skiff_test_support::settings::number(name, default)
@@ -39,7 +40,7 @@ async fn random_requests_are_answered_as_by_etcd() {
     let seed = setting("SKIFF_GATEWAY_SEED", 20_261_125);
     println!("SKIFF_GATEWAY_SEED={seed}");
     let mut tally = std::collections::BTreeMap::<_, u64>::new();
-    for number in 0..setting("SKIFF_GATEWAY_REQUESTS", 4000) {
+    for number in 0..setting("SKIFF_GATEWAY_REQUESTS", scaled(800, 4000)) {
         let asked = generate::request(&mut Rng::derive(seed, number));
         let status = pair.compare(&asked).await;
         *tally.entry((asked.path.clone(), status)).or_default() += 1;

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use serde_json::Value;
 use skiff_apimachinery::limits::BYTES;
 use skiff_test_support::rng::Rng;
-use skiff_test_support::settings::number;
+use skiff_test_support::settings::{self, number};
 use skiff_testbed::items;
 
 use batch::Batch;
@@ -275,7 +275,7 @@ fn a_quadratic_cost_is_out_of_proportion() {
 
 #[test]
 fn the_largest_objects_harm_neither_the_server_nor_a_neighbour() {
-    let seed = Rng::seed_from_env("SKIFF_LARGE_SEED");
+    let seed = settings::scaled(number("SKIFF_LARGE_SEED", 1), Rng::seed_from_env("SKIFF_LARGE_SEED"));
     let generator = Generator::start(seed);
     let cases = match std::env::var("SKIFF_LARGE_ONLY") {
         Ok(cases) => cases.split_whitespace().map(String::from).collect(),
@@ -287,7 +287,7 @@ fn the_largest_objects_harm_neither_the_server_nor_a_neighbour() {
     eprintln!("SKIFF_LARGE_SEED={seed}: {} fields, {} cases", generator.survey.fields.len(), cases.len());
     let (mut batch, mut costly) = (Batch::default(), Vec::new());
     let chosen = cases.iter().enumerate().skip(number("SKIFF_LARGE_SKIP", 0));
-    for (index, case) in chosen.take(number("SKIFF_LARGE_CASES", usize::MAX)) {
+    for (index, case) in chosen.take(number("SKIFF_LARGE_CASES", settings::scaled(1, usize::MAX))) {
         eprintln!("case {index}: {case}");
         let plan = generator.plan(case);
         assert!(plan.is_some() || !PRODUCTS.contains(&case.as_str()), "it cannot grow");

@@ -19,7 +19,8 @@ async fn every_place_to_every_place() {
     let compacted = write_history(&client, keys).await;
     let expected = look(&client, compacted).await;
     let kinds = Kind::all();
-    let targets = settings::number("SKIFF_MIGRATE_TARGETS", kinds.len()).min(kinds.len());
+    let targets =
+        settings::number("SKIFF_MIGRATE_TARGETS", settings::scaled(1, kinds.len())).min(kinds.len());
     for (at, from) in kinds.iter().enumerate() {
         // Each source has been a target before: this is "and back again".
         let source = Place::filled(*from, &origin).await;

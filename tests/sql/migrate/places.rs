@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use skiff_test_support::needs::{Need, has};
 use skiff_test_support::{Client, Member, MemberOptions, Program, Scratch};
 
 use super::{SKIFF, migrated};
@@ -29,10 +30,7 @@ impl Kind {
     pub(crate) fn all() -> Vec<Kind> {
         use Kind::*;
         let mut all = vec![Etcd, SkiffEtcd, DataDir, Snapshot, Sqlite, Postgres, Mariadb];
-        match databases::mysql() {
-            Some(_) => all.push(Mysql),
-            None => eprintln!("NOT TESTED: migration from and to MySQL; no server can be had here"),
-        }
+        all.extend(has(Need::MySql).then_some(Mysql));
         all
     }
 }

@@ -23,7 +23,7 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Whether this system can slow down disks.
     pub fn possible() -> bool {
-        Path::new(GROUPS).join(LIMIT).exists()
+        crate::needs::Need::IoThrottling.check().is_ok()
     }
 
     /// Slows down, for process `pid`, the disk that `dir` lies on.

@@ -10,6 +10,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::Fault;
+use crate::needs::{Need, require};
 
 /// An address of no network card.
 const NOBODY: &str = "02:00:00:00:00:01";
@@ -44,9 +45,7 @@ impl Anchor {
         let mut anchor = Anchor(child);
         let mut word = [0; 5];
         let stdout = anchor.0.stdout.as_mut().ok_or("its output is piped")?;
-        stdout.read_exact(&mut word).map_err(
-            |_| "namespaces cannot be made: hosts need root, or user namespaces mapped to it, and iproute2",
-        )?;
+        stdout.read_exact(&mut word).map_err(|_| format!("cannot set up namespaces by: {script}"))?;
         Ok(anchor)
     }
 
@@ -70,7 +69,11 @@ impl Anchor {
     /// Does something on a thread in its network.
     fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Fault> {
         std::thread::scope(|scope| {
-            let thread = scope.spawn(|| self.move_in().map(|()| work()));
+            // A missing need is recorded under the thread's name.
+            let name = std::thread::current().name().unwrap_or_default().to_owned();
+            let thread = std::thread::Builder::new()
+                .name(name)
+                .spawn_scoped(scope, || self.move_in().map(|()| work()))?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
@@ -111,6 +114,7 @@ impl Bridge {
     /// # Errors
     /// When this machine does not let it be made.
     pub fn new() -> Result<Bridge, Fault> {
+        require(Need::Namespaces);
         let script = "ip link add br0 type bridge; ip link set br0 up; ip link set lo up";
         Ok(Bridge(Anchor::new(&["-n"], script)?))
     }

@@ -8,6 +8,7 @@
 //! * [`locks`]: calls of the lock and election services.
 //! * [`certificates`]: an authority and certificates for tests with TLS.
 //! * [`openssl`][]: certificates and CRLs as the `openssl` program creates them.
+//! * [`needs`]: what a test needs of its host, and how it is skipped without.
 //! * [`tools`]: the real etcd and etcdctl the tests compare with.
 //! * [`s3`], [`databases`]: a real S3 server, and real database servers.
 //! * [`docs`]: the commands in the documentation.
@@ -35,6 +36,7 @@ pub mod http;
 pub mod load;
 pub mod locks;
 pub mod member;
+pub mod needs;
 pub mod network;
 pub mod openssl;
 pub mod ports;

@@ -32,7 +32,7 @@ impl Openssl {
     }
 
     fn output(&self, line: &str) -> Output {
-        let mut command = Command::new("openssl");
+        let mut command = Command::new(crate::needs::Need::OpenSsl.program("openssl"));
         command.current_dir(self.dir()).args(line.split_whitespace()).output().expect("openssl is installed")
     }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Mutex;
 
 use tokio::net::TcpSocket;
@@ -50,10 +51,14 @@ fn probe(port: u16) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
+/// All users' tests share the directory. A lock needs no more than the right to read its file.
 fn reserve(port: u16) -> Option<File> {
     let dir = std::env::temp_dir().join("skiff-test-ports");
-    fs::create_dir_all(&dir).ok()?;
-    let file = File::create(dir.join(port.to_string())).ok()?;
+    if fs::create_dir(&dir).is_ok() {
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o1777)).ok()?;
+    }
+    let path = dir.join(port.to_string());
+    let file = File::open(&path).or_else(|_| File::create_new(&path)).ok()?;
     file.try_lock().ok().map(|()| file)
 }
 

@@ -7,20 +7,27 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 
 use tokio::sync::mpsc;
 
-/// What `prepare.sh` ends with when a tool is missing that a machine may lack.
-const LACKING: i32 = 3;
+use crate::needs::{Need, has};
 
-/// The command of a client, as `prepare.sh` tells it; `None` where a tool is missing.
+/// The command of a client, as `prepare.sh` tells it; `None` where a [`Need`] of it is missing.
 ///
 /// # Panics
 /// When it cannot be prepared.
 pub fn prepare(client: &str) -> Option<Vec<String>> {
+    let needs: &[Need] = match client {
+        "go" | "kubernetes-go" => &[Need::Go],
+        "python" | "kubernetes-python" => &[Need::Venv],
+        "patroni" => &[Need::Venv, Need::Root, Need::SystemPostgres, Need::Curl],
+        "node" => &[Need::Node],
+        "rust" => &[Need::Protoc],
+        _ => &[],
+    };
+    if !needs.iter().copied().all(has) {
+        return None;
+    }
     let script: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients/prepare.sh");
     let mut command = Command::new("bash");
     let done = command.arg(&script).arg(client).stderr(Stdio::inherit()).output().expect("bash runs");
-    if done.status.code() == Some(LACKING) {
-        return None;
-    }
     assert!(done.status.success(), "{} cannot prepare the client {client}", script.display());
     let words: Vec<_> = String::from_utf8_lossy(&done.stdout).lines().map(str::to_owned).collect();
     assert!(!words.is_empty(), "{} told no command for {client}", script.display());

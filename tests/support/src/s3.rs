@@ -1,4 +1,4 @@
-//! A real S3 server, installed by `tests/moto.sh`: it keeps its buckets in memory.
+//! A real S3 server, moto: it keeps its buckets in memory.
 
 use std::io::Write;
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpStream;
 
+use crate::needs::{Need, require};
 use crate::ports::free_port;
-use crate::tools::build_dir;
 
 /// How long it may take to start on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -27,28 +27,18 @@ pub struct S3Server {
 
 impl S3Server {
     /// Installs it where it is not yet, which needs the machine's own network.
-    ///
-    /// # Panics
-    /// Where that fails; the message says why.
     pub fn install() {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("moto.sh");
-        let installed = Command::new("sh").arg(&script).status();
-        assert!(
-            installed.is_ok_and(|status| status.success()),
-            "{} could not install an S3 server: it needs python3-venv and the package index of pip",
-            script.display()
-        );
+        require(Need::Moto);
     }
 
     /// Starts one; with the certificate `server.pem` and its key `server.key` from a folder, as
     /// [`certificates::write`](crate::certificates::write) leaves them, it speaks TLS.
     ///
     /// # Panics
-    /// Where it cannot be installed or does not start; the message says why.
+    /// Where it does not start; the message says why.
     pub async fn start(certificates: Option<&Path>) -> Self {
-        Self::install();
         let port = free_port();
-        let mut command = Command::new(build_dir().join("moto").join("bin").join("moto_server"));
+        let mut command = Command::new(Need::Moto.program("moto_server"));
         command.args(["-H", "127.0.0.1", "-p", &port.to_string()]);
         command.env("MOTO_S3_DEFAULT_MAX_KEYS", PAGE.to_string());
         if let Some(dir) = certificates {

@@ -1,5 +1,4 @@
-//! How much a test does. The defaults are those of `make soak`; `scripts/run-test.sh` lowers them
-//! for `make test`.
+//! How much a test does: little by default, and more under `make soak`, which sets `SKIFF_SOAK=1`.
 
 use std::str::FromStr;
 
@@ -12,4 +11,9 @@ pub fn number<T: FromStr>(name: &str, default: T) -> T {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
         Err(_) => default,
     }
+}
+
+/// `soak` under `make soak`, and otherwise `short`.
+pub fn scaled<T>(short: T, soak: T) -> T {
+    if std::env::var_os("SKIFF_SOAK").is_some_and(|value| value == "1") { soak } else { short }
 }

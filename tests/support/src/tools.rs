@@ -1,9 +1,10 @@
-//! Real programs for the tests: etcd, kubectl, Helm, CoreDNS and upstream's control plane, fetched by the scripts in `tests`.
+//! Real programs for the tests: etcd, kubectl, Helm, CoreDNS and upstream's control plane. Each is a [`Need`].
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::Fault;
+use crate::needs::Need;
 
 /// Paths of the real etcd and its tools.
 #[derive(Debug, Clone)]
@@ -24,61 +25,25 @@ pub fn build_dir() -> PathBuf {
     })
 }
 
-/// Finds the oracle, fetching it first when it is missing.
-///
-/// # Panics
-/// When it cannot be fetched; the message says why.
+/// The real etcd.
 pub fn oracle() -> Oracle {
-    let bin = build_dir().join("oracle").join("bin");
-    let oracle =
-        Oracle { etcd: bin.join("etcd"), etcdctl: bin.join("etcdctl"), etcdutl: bin.join("etcdutl") };
-    if !(oracle.etcd.exists() && oracle.etcdctl.exists() && oracle.etcdutl.exists()) {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("oracle.sh");
-        let status = Command::new("sh").arg(&script).status();
-        assert!(
-            status.is_ok_and(|status| status.success()),
-            "{} could not get a real etcd to compare with",
-            script.display()
-        );
-    }
-    oracle
+    let [etcd, etcdctl, etcdutl] = ["etcd", "etcdctl", "etcdutl"].map(|name| Need::Etcd.program(name));
+    Oracle { etcd, etcdctl, etcdutl }
 }
 
-/// Finds kubectl, fetching it first when it is missing.
-///
-/// # Panics
-/// When it cannot be fetched; the message says why.
+/// kubectl.
 pub fn kubectl() -> PathBuf {
-    let kubectl = build_dir().join("kubectl").join("bin").join("kubectl");
-    if !kubectl.exists() {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("kubectl.sh");
-        let status = Command::new("sh").arg(&script).status();
-        let fetched = status.is_ok_and(|status| status.success());
-        assert!(fetched, "{} could not get a kubectl", script.display());
-    }
-    kubectl
+    Need::Kubectl.program("kubectl")
 }
 
-/// Finds `helm`, `kube-controller-manager` or `kube-scheduler`, installing them first when they are missing.
-///
-/// # Panics
-/// When they cannot be installed; the message says why.
+/// `helm`, or one of upstream's servers, such as `kube-scheduler`.
 pub fn kubernetes(program: &str) -> PathBuf {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("kubernetes.sh");
-    let status = Command::new("sh").arg(&script).status();
-    assert!(status.is_ok_and(|status| status.success()), "{} could not install {program}", script.display());
-    build_dir().join("kubernetes").join("bin").join(program)
+    if program == "helm" { Need::Helm } else { Need::Kubernetes }.program(program)
 }
 
-/// Finds CoreDNS, installing it first when it is missing.
-///
-/// # Panics
-/// When it cannot be installed; the message says why.
+/// CoreDNS.
 pub fn coredns() -> PathBuf {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("coredns.sh");
-    let status = Command::new("sh").arg(&script).status();
-    assert!(status.is_ok_and(|status| status.success()), "{} could not install CoreDNS", script.display());
-    build_dir().join("coredns").join("bin").join("coredns")
+    Need::CoreDns.program("coredns")
 }
 
 /// The result of a finished command.

@@ -1,21 +1,20 @@
 //! The image of the Helm controller's Jobs, and charts for it.
 
-use std::sync::LazyLock;
-
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use skiff_test_support::needs::Fixture;
 
 use crate::Image;
 
 /// Built once, since hashing the program takes seconds.
-static IMAGE: LazyLock<Image> = LazyLock::new(|| {
+static IMAGE: Fixture<Image> = Fixture::new(|| {
     let helm = std::fs::read(skiff_test_support::tools::kubernetes("helm")).expect("the helm program");
     let name = format!("docker.io/{}", skiff_addons::images::HELM);
     Image::busybox(&name).program("/usr/bin/helm", helm).user("1000")
 });
 
 /// Stands in for the pinned klipper-helm image, under its name. Like that it has Helm 4 at `/usr/bin/helm`
-/// and runs as user 1000. Needs `tests/kubernetes.sh`.
+/// and runs as user 1000.
 pub fn image() -> Image {
     IMAGE.clone()
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use skiff_test_support::hosts::done;
+use skiff_test_support::needs::{self, Need};
 
 use crate::lab::SYSTEM_PATH;
 use crate::{Families, SavedDisk, eventually, require, runtime_bin};
@@ -48,6 +49,9 @@ impl Host {
         saved: Option<SavedDisk>,
         families: Families,
     ) -> Host {
+        if disk_mib.is_some() {
+            needs::require(Need::Disks);
+        }
         let base = std::env::var_os("SKIFF_TEST_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
         let dir = tempfile::Builder::new().prefix(&format!("skiff-host-n{number}-")).tempdir_in(base);
         let dir = dir.expect("a folder for the host").keep().canonicalize().expect("its full path");

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use skiff_test_support::hosts::done;
+use skiff_test_support::needs::{Fixture, Need};
 use tar::{Builder, EntryType, Header};
 
 /// The image that every node of a [`crate::Cluster`] has.
@@ -64,11 +65,8 @@ impl Tar {
     }
 }
 
-static BASE_LAYER: LazyLock<Blob> = LazyLock::new(|| {
-    let path = ["/usr/bin/busybox", "/bin/busybox"].into_iter().find(|path| Path::new(path).exists());
-    let path = path.expect("no busybox: install the package busybox-static");
-    let dynamic = done(Command::new("ldd").arg(path)).is_ok_and(|libraries| libraries.contains(".so"));
-    assert!(!dynamic, "{path} needs libraries: install the package busybox-static");
+static BASE_LAYER: Fixture<Blob> = Fixture::new(|| {
+    let path = &Need::Busybox.program("busybox");
     let mut tar = Tar::new();
     // Libraries keep their paths, so any user must reach a build directory in root's home.
     for (folder, mode) in [("bin", 0o755), ("etc", 0o755), ("root", 0o755), ("tmp", 0o1777), ("www", 0o755)] {

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
 
 use skiff_test_support::hosts::{Bridge, done};
+use skiff_test_support::needs::{Need, require};
 
 use crate::{Host, SavedDisk};
 
@@ -59,6 +60,7 @@ impl Lab {
 
     /// A bridge for hosts of these families.
     pub fn with(families: Families) -> Lab {
+        require(Need::Pods);
         let lab = Lab { bridge: Bridge::new().expect("a bridge"), families };
         // A bridge without an address of its own takes that of a port, and changes it as ports come.
         let script = "ip link set br0 address 02:77:00:00:00:fe; ip address add 10.77.0.254/24 dev br0";

@@ -1,5 +1,5 @@
 //! Clusters that run pods, on hosts made of namespaces. Nothing leads out of their network, and nothing of
-//! the machine is changed. Needs root, `scripts/runtime.sh`, busybox-static, curl and nft.
+//! the machine is changed. Needs [`Need::Pods`].
 //!
 //! * [`Lab`] and [`Host`]: a bridge, and hosts with their own processes, files and cgroup parent.
 //! * [`Image`] and [`Registry`]: OCI images made from busybox, as archives and to pull; [`Layout`]: others' images.
@@ -44,6 +44,8 @@ mod wait;
 
 use std::path::PathBuf;
 
+use skiff_test_support::needs::{self, Need};
+
 pub use api::{Api, Change, Watch};
 pub use cluster::{Cluster, Options};
 pub use disk::SavedDisk;
@@ -64,9 +66,6 @@ pub use wait::{eventually, expect_eq, require};
 
 /// The folder with containerd, runc, the CNI plugins and kubectl.
 pub fn runtime_bin() -> PathBuf {
-    let bin = skiff_test_support::tools::build_dir().join("runtime/bin");
-    for program in ["containerd", "runc", "kubectl"] {
-        assert!(bin.join(program).exists(), "no {program} in {}: run scripts/runtime.sh", bin.display());
-    }
-    bin
+    needs::require(Need::Pods);
+    skiff_test_support::tools::build_dir().join("runtime/bin")
 }

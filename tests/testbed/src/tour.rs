@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 
 use skiff_test_support::hosts::done;
-use skiff_test_support::tools::build_dir;
+use skiff_test_support::needs::{Fixture, Need};
 
 use crate::{Cluster, Image, Node, helm};
 
@@ -15,7 +14,7 @@ pub const HOST: &str = "notes.example.com";
 pub const MANIFESTS: &str = "/var/lib/skiff/server/manifests";
 
 /// Built once, since hashing the programs takes seconds.
-static IMAGES: LazyLock<[Image; 3]> = LazyLock::new(|| {
+static IMAGES: Fixture<[Image; 3]> = Fixture::new(|| {
     let name = format!("docker.io/{}", skiff_addons::images::TRAEFIK);
     let traefik =
         Image::busybox(&name).installed("/usr/local/bin/traefik", &traefik()).entrypoint(&["traefik"]);
@@ -26,10 +25,9 @@ fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the repository")
 }
 
-/// Finds Traefik, installing it first when it is missing.
+/// Traefik.
 pub fn traefik() -> PathBuf {
-    done(Command::new("sh").arg(repository().join("tests/traefik.sh"))).expect("Traefik is installed");
-    build_dir().join("traefik/bin/traefik")
+    Need::Traefik.program("traefik")
 }
 
 /// Stand-ins for the images of Helm, Traefik and the application, under their names.

@@ -2,11 +2,13 @@
 
 use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use skiff_containerd::Config;
+use skiff_test_support::needs::{Need, require};
+use skiff_test_support::tools::build_dir;
 use skiff_test_support::wait::Poll;
 
 /// Set inside the namespaces, to the host's cgroup parent.
@@ -25,16 +27,8 @@ pub(crate) fn enter() -> Option<Config> {
         config.private_registry = "/var/lib/registries.yaml".into();
         return Some(config);
     }
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/runtime.sh");
-    let succeeds = |command: &mut Command| command.status().is_ok_and(|status| status.success());
-    if !succeeds(Command::new("unshare").args(["--net", "true"])) || !succeeds(&mut Command::new(script)) {
-        assert!(env::var_os("CI").is_none(), "this test needs root and the programs of scripts/runtime.sh");
-        eprintln!("skipped: needs root and the programs of scripts/runtime.sh");
-        return None;
-    }
-    let home = || Path::new(&env::var_os("HOME").expect("HOME")).join(".cache/skiff");
-    let build = env::var_os("SKIFF_BUILD_DIR").map_or_else(home, PathBuf::from);
-    let path = format!("{}:{}", build.join("runtime/bin").display(), env::var("PATH").expect("PATH"));
+    require(Need::Pods);
+    let path = format!("{}:{}", build_dir().join("runtime/bin").display(), env::var("PATH").expect("PATH"));
     let test = std::thread::current().name().expect("the test's name").to_owned();
     let cgroup = format!("skiff-test-{}-{test}", std::process::id());
     let mut unshare = Command::new("unshare");

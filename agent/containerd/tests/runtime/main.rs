@@ -34,7 +34,7 @@ async fn is_pinned(cri: &Cri, name: &str) -> Option<bool> {
     Some(image.repo_tags.iter().any(|tag| pinned.contains(tag)))
 }
 
-/// What scripts/runtime.sh falls back to.
+/// What tests/needs.txt falls back to.
 fn is_containerd_1() -> bool {
     sh("ctr --version").replace(" v", " ").contains(" 1.")
 }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use skiff_kube::api::authentication::v1::{TokenRequestSpec, TokenRequestStatus};
 use skiff_kube::core::{ConfigMap, Pod, Secret};
 use skiff_kube::{ByteString, Error, Quantity};
+use skiff_test_support::needs::{Need, require};
 use skiff_volumes::{PodVolumes, SetUp, Sources, Volume};
 
 const SCRATCH: &str = "SKIFF_VOLUMES_TEST_DIR";
@@ -22,10 +23,7 @@ pub(crate) fn in_mount_namespace(test: impl AsyncFnOnce(&mut Node)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         return runtime.unwrap().block_on(test(&mut Node::new(scratch.into())));
     }
-    if !Command::new("unshare").args(["-m", "true"]).status().is_ok_and(|status| status.success()) {
-        assert!(std::env::var_os("CI").is_none(), "this test needs root and unshare");
-        return eprintln!("skipped: needs root and unshare");
-    }
+    require(Need::Root);
     let scratch = tempfile::tempdir().unwrap();
     let output = Command::new("unshare")
         .args(["-m", "--propagation", "private"])

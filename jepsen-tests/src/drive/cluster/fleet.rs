@@ -5,9 +5,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use skiff_test_support::Fault;
 use skiff_test_support::databases::Scratch;
-use skiff_test_support::{Fault, tools};
-use skiff_testbed::{BUSYBOX, Host, Image, Lab, Node, SavedDisk, require};
+use skiff_test_support::needs::Need;
+use skiff_testbed::{BUSYBOX, Host, Image, Lab, Node, SavedDisk};
 
 use super::client::Credentials;
 use super::options::Datastore;
@@ -44,15 +45,7 @@ pub(super) fn other_server(host: u8) -> u8 {
 
 /// Fails where this machine cannot run the hosts.
 pub(crate) fn check_machine() -> Result<(), Fault> {
-    let loop_devices = fs::File::options().write(true).open("/dev/loop-control");
-    loop_devices.map_err(|error| format!("hosts with pods need root and loop devices: {error}"))?;
-    require(
-        tools::build_dir().join("runtime/bin/containerd").exists(),
-        "containerd not found: run `make runtime`",
-    )?;
-    let tools = "for program in busybox curl nft ss mkfs.ext4; do PATH=$PATH:/usr/sbin:/sbin command -v $program; done";
-    let found = std::process::Command::new("sh").args(["-ec", tools]).output()?.status.success();
-    Ok(require(found, "install busybox-static, curl, nftables, iproute2 and e2fsprogs")?)
+    Ok([Need::Pods, Need::Disks].into_iter().try_for_each(Need::check)?)
 }
 
 /// What a cluster and its load are made of.

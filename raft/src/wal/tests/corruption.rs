@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use super::*;
 use crate::disk::{Disk, Fault};
@@ -58,7 +59,7 @@ fn refused_or_unharmed(disk: &SimDisk, expected: &Contents) -> Result<bool, Test
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(150, 1500), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_flipped_bit_is_refused_or_harmless(file: prop::sample::Index, offset in 0u64..32 << 10, bit in 0u8..8) {

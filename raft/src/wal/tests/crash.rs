@@ -2,6 +2,7 @@
 //! there, in order, and nothing that was not written.
 
 use proptest::prelude::*;
+use skiff_test_support::settings::scaled;
 
 use super::*;
 use crate::disk::Fault;
@@ -234,7 +235,7 @@ fn open_at_last(disk: &SimDisk) -> Wal {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(150, 400), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn what_was_reported_durable_survives_any_stop(

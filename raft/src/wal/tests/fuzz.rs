@@ -4,6 +4,7 @@
 
 use proptest::prelude::*;
 use skiff_store::conformance::fuzz::mutated;
+use skiff_test_support::settings::scaled;
 
 use super::*;
 use crate::disk::Disk;
@@ -105,7 +106,7 @@ fn any_batches() -> impl Strategy<Value = Vec<Vec<Record>>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(150, 400), ..Default::default() })]
 
     #[test]
     fn strange_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..9000), name in number()) {

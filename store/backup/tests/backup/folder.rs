@@ -7,6 +7,7 @@ use skiff_backup::envelope::Compression;
 use skiff_backup::{Change, Error, Kind, Silent, Target};
 use skiff_store::conformance::support::{delete, put};
 use skiff_test_support::Rng;
+use skiff_test_support::needs::Need;
 
 use crate::support::*;
 
@@ -182,7 +183,12 @@ async fn a_snapshot_tells_what_changed_since_another() {
 
 /// Runs a program of Python's own zip library with some paths.
 fn python(program: &str, paths: &[&std::path::Path]) -> Vec<u8> {
-    let output = Command::new("python3").arg("-c").arg(program).args(paths).output().expect("python3 starts");
+    let output = Command::new(Need::Python.program("python3"))
+        .arg("-c")
+        .arg(program)
+        .args(paths)
+        .output()
+        .expect("python3 starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output.stdout
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::BucketConfig;
 use skiff_backup::{Error, Silent};
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::{S3Server, Scratch};
 
 use crate::relay::{Relay, Trouble};
@@ -114,26 +115,19 @@ async fn an_upload_that_was_ended_without_an_answer_is_there() {
 
 /// Where the child finds its folder.
 const DIR: &str = "SKIFF_TEST_SMALL_DISK";
-/// The exit code of a child that may not mount.
-const CANNOT: i32 = 77;
 
 #[test]
 fn a_full_disk_leaves_no_half_snapshot() {
+    require(Need::UserNamespaces);
     let scratch = Scratch::new("full-disk");
     let dir = scratch.path().display();
-    let script = format!("mount -t tmpfs -o size=8m tmpfs '{dir}' || exit {CANNOT}; exec \"$0\" \"$@\"");
+    let script = format!("mount -t tmpfs -o size=8m tmpfs '{dir}' && exec \"$0\" \"$@\"");
     let mut child = Command::new("unshare");
     child.args(["--map-root-user", "--mount", "sh", "-c", &script]);
     child.arg(std::env::current_exe().expect("this program"));
     child.args(["--exact", "--ignored", "--nocapture", "trouble::a_disk_that_is_full"]);
     let output = child.env(DIR, scratch.path()).output().expect("unshare starts");
     let said = String::from_utf8_lossy(&output.stderr);
-    if output.status.code() == Some(CANNOT) || said.contains("unshare failed") {
-        eprintln!(
-            "*** a_disk_that_is_full WAS NOT RUN: this system does not let it mount a file system: {said}"
-        );
-        return;
-    }
     assert!(output.status.success(), "{}\n{said}", String::from_utf8_lossy(&output.stdout));
 }
 

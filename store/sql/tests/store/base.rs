@@ -6,6 +6,7 @@ use skiff_sql::db::{self, Database, PoolOptions};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
 use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::clock::SystemClock;
+use skiff_test_support::needs::{Need, require};
 
 use crate::support::{self, Proxy, TestDatabase};
 
@@ -26,21 +27,23 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    /// Makes one; `None` where there is no server of that kind.
-    pub(crate) async fn new(kind: Kind) -> Option<Self> {
+    /// Makes one.
+    pub(crate) async fn new(kind: Kind) -> Self {
+        match kind {
+            Kind::Sqlite => {}
+            Kind::Postgres => require(Need::Postgres),
+            Kind::MariaDb => require(Need::MariaDb),
+            Kind::MySql => require(Need::MySql),
+        }
         let make = move || match kind {
-            Kind::Sqlite => Some(support::sqlite()),
-            Kind::Postgres => Some(support::postgres()),
-            Kind::MariaDb => Some(support::mariadb()),
-            Kind::MySql => support::mysql(),
+            Kind::Sqlite => support::sqlite(),
+            Kind::Postgres => support::postgres(),
+            Kind::MariaDb => support::mariadb(),
+            Kind::MySql => support::mysql().expect("it is there"),
         };
         // The first of a kind starts the server.
         let database = tokio::task::spawn_blocking(make).await.expect("a database server");
-        database.map(|database| Self {
-            kind: Some(kind),
-            endpoint: database.endpoint.clone(),
-            _database: Some(database),
-        })
+        Self { kind: Some(kind), endpoint: database.endpoint.clone(), _database: Some(database) }
     }
 
     /// The one at an endpoint.

@@ -8,7 +8,7 @@ use skiff_store::conformance::Subject;
 use crate::base::{Base, Kind};
 
 async fn subject(kind: Kind) -> Subject {
-    let base = Base::new(kind).await.expect("the database is there: asked for before");
+    let base = Base::new(kind).await;
     let store: Arc<dyn Store> = base.server().await;
     Subject::new(store).keep(base)
 }
@@ -37,8 +37,6 @@ mod mysql {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn all_cases() {
-        if Base::new(Kind::MySql).await.is_some() {
-            skiff_store::conformance::run_all(&|| subject(Kind::MySql)).await;
-        }
+        skiff_store::conformance::run_all(&|| subject(Kind::MySql)).await;
     }
 }

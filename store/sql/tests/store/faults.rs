@@ -149,7 +149,7 @@ async fn mariadb_is_killed_and_comes_back() {
 /// Connections end at any moment, in the middle of commits too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_are_cut() {
-    let base = Base::new(crate::base::Kind::Postgres).await.unwrap();
+    let base = Base::new(crate::base::Kind::Postgres).await;
     survive(&base, async {
         let db = base.database().await;
         let mut session = db.session().await.unwrap();

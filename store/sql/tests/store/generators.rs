@@ -19,7 +19,7 @@ async fn refusal(base: &Base) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sequence_in_steps_is_refused() {
-    let base = Base::new(Kind::Postgres).await.unwrap();
+    let base = Base::new(Kind::Postgres).await;
     base.server().await.stop().await;
     let db = base.database().await;
     let run = async |sql: &str| db.session().await.unwrap().execute(sql, &[]).await.unwrap();
@@ -34,7 +34,7 @@ async fn a_sequence_in_steps_is_refused() {
 }
 
 async fn increments_in_steps_are_refused(kind: Kind) {
-    let Some(base) = Base::new(kind).await else { return };
+    let base = Base::new(kind).await;
     // As the server's own setting would be.
     let stepping = Base::at(&format!("{}?auto_increment_increment=3", base.endpoint()));
     let reason = refusal(&stepping).await;

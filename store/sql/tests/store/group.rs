@@ -11,6 +11,7 @@ use crate::support::{MysqlGroup, Stop};
 /// Revisions are one order without holes, nothing acknowledged is lost, watchers of both see all, whatever
 /// happens to one of the members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by make soak"]
 async fn servers_on_two_members_share_one_order_soak() {
     let Some(mut group) = tokio::task::block_in_place(|| MysqlGroup::start(3)) else { return };
     let bases = [0, 1].map(|member| Base::at(&group.endpoint(member, "kubernetes")));

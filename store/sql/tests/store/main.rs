@@ -23,22 +23,21 @@ mod tls;
 mod vanished;
 mod workload;
 
-/// Runs tests on every kind of database; `make test` leaves MySQL, whose dialect is nearly
+/// Runs tests on every kind of database; `make test-all` leaves MySQL, whose dialect is nearly
 /// MariaDB's, to `make soak`.
 macro_rules! on_each {
     ($($name:ident)*) => {
         $crate::on_each! { @kind sqlite Sqlite $($name)* }
         $crate::on_each! { @kind postgres Postgres $($name)* }
         $crate::on_each! { @kind mariadb MariaDb $($name)* }
-        $crate::on_each! { @kind mysql_soak MySql $($name)* }
+        $crate::on_each! { @kind mysql_soak MySql $(#[ignore = "run by make soak"] $name)* }
     };
-    (@kind $module:ident $kind:ident $($name:ident)*) => {
+    (@kind $module:ident $kind:ident $($(#[$attribute:meta])* $name:ident)*) => {
         mod $module {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            $(#[$attribute])*
             async fn $name() {
-                if let Some(base) = $crate::base::Base::new($crate::base::Kind::$kind).await {
-                    super::$name(base).await;
-                }
+                super::$name($crate::base::Base::new($crate::base::Kind::$kind).await).await;
             })*
         }
     };

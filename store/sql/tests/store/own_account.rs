@@ -49,7 +49,7 @@ async fn swap(base: &Base, value: &str) -> Option<String> {
 
 /// Writes a store with `a` = `value` beside that of `base`.
 async fn stage(base: &Base, value: &str) -> Replacement {
-    let (source, folder) = (Base::new(Kind::Sqlite).await.unwrap(), tempfile::tempdir().unwrap());
+    let (source, folder) = (Base::new(Kind::Sqlite).await, tempfile::tempdir().unwrap());
     swap(&source, value).await;
     let reader = Reader::open(source.database().await, folder.path().join("replica")).await.unwrap();
     let export = Arc::new(reader.mvcc().export_view());
@@ -90,7 +90,7 @@ async fn restores(base: Base) {
 
 crate::on_each! { @kind postgres Postgres restores }
 crate::on_each! { @kind mariadb MariaDb restores }
-crate::on_each! { @kind mysql_soak MySql restores }
+crate::on_each! { @kind mysql_soak MySql #[ignore = "run by make soak"] restores }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statement_based_binary_logging_works_or_is_named() {

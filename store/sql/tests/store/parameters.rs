@@ -163,6 +163,7 @@ async fn mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by make soak"]
 async fn mysql_soak() {
     let pki = pki();
     let arguments = arguments(&pki);

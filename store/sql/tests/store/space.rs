@@ -98,7 +98,7 @@ async fn compaction_gives_space_back(base: Base) {
 /// A backup's snapshot, or a short one while any database of the server has an old transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn postgres_shrinks_the_table_once_an_old_snapshot_has_ended() {
-    let base = Base::new(Kind::Postgres).await.expect("PostgreSQL");
+    let base = Base::new(Kind::Postgres).await;
     let server = base.server_with(short_log()).await;
     let db = base.database().await;
     let last = churn(&server, 200).await;

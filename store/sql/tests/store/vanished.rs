@@ -15,7 +15,7 @@ use crate::base::{Base, Kind};
 const PATIENCE: Duration = Duration::from_secs(180);
 
 async fn its_locks_go(kind: Kind) {
-    let Some(base) = Base::new(kind).await else { return };
+    let base = Base::new(kind).await;
     let server = base.server().await;
     put(&*server, "a", "1").await;
     let (way, base) = base.through_a_proxy().await;
@@ -49,6 +49,7 @@ async fn its_locks_go_on_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by make soak"]
 async fn its_locks_go_on_mysql_soak() {
     its_locks_go(Kind::MySql).await;
 }
@@ -57,7 +58,7 @@ async fn its_locks_go_on_mysql_soak() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_sessions_stay() {
     for kind in [Kind::MariaDb, Kind::MySql] {
-        let Some(base) = Base::new(kind).await else { continue };
+        let base = Base::new(kind).await;
         let db = base.database().await;
         let mut session = db.session().await.unwrap();
         let mut limit = async |commit: Option<bool>| {

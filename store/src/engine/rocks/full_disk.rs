@@ -6,36 +6,27 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use skiff_test_support::needs::{Need, require};
+use skiff_test_support::tools::Finished;
+
 use super::tests::small;
 use super::*;
 use crate::engine::conformance::noise;
 
 /// Where the child finds the file system.
 const DIR: &str = "SKIFF_TEST_SMALL_DISK";
-/// The exit code of a child that may not mount.
-const CANNOT: i32 = 77;
 
 #[test]
 fn a_full_disk_is_an_error_and_passes() {
+    require(Need::UserNamespaces);
     let dir = tempfile::tempdir().expect("a directory");
-    let script = format!(
-        "mount -t tmpfs -o size=16m tmpfs \"${DIR}\" || exit {CANNOT}; exec timeout 180 \"$0\" \"$@\""
-    );
+    let script = format!("mount -t tmpfs -o size=16m tmpfs \"${DIR}\" && exec timeout 180 \"$0\" \"$@\"");
     let mut child = Command::new("unshare");
-    child.args(["--mount", "sh", "-c", &script]).arg(std::env::current_exe().expect("this program"));
+    child
+        .args(["--map-root-user", "--mount", "sh", "-c", &script])
+        .arg(std::env::current_exe().expect("this program"));
     child.args(["--exact", "--ignored", "engine::rocks::full_disk::on_a_small_disk"]).env(DIR, dir.path());
-    match child.output() {
-        Ok(output) if output.status.success() => {}
-        Ok(output) if output.status.code() == Some(CANNOT) || cannot_unshare(&output.stderr) => {
-            eprintln!("not run: no right to mount");
-        }
-        Ok(output) => panic!("{}", String::from_utf8_lossy(&output.stdout)),
-        Err(e) => eprintln!("not run: unshare: {e}"),
-    }
-}
-
-fn cannot_unshare(stderr: &[u8]) -> bool {
-    String::from_utf8_lossy(stderr).contains("Operation not permitted")
+    Finished::from(child.output().expect("unshare starts")).ok();
 }
 
 /// Asking for flushes while the disk was full once put off RocksDB's recovery

@@ -1,5 +1,7 @@
 //! A whole snapshot and increments on top of it lead to the state at any revision.
 
+use skiff_test_support::settings::scaled;
+
 use super::export_view::{apply, bytes_of, file_of, played, range, written_as};
 use super::*;
 use crate::api::SnapshotSpec;
@@ -34,7 +36,7 @@ fn refusal(chain: &[EtcdSnapshot], until: Option<i64>) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 100), ..Default::default() })]
 
     #[test]
     fn a_chain_leads_to_every_revision(parts in prop::collection::vec(prop::collection::vec(step(), 0..15), 1..5)) {

@@ -4,6 +4,8 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
+use skiff_test_support::settings::scaled;
+
 use super::*;
 use crate::api::SnapshotSpec;
 use crate::bbolt::tests::file_with;
@@ -77,7 +79,7 @@ pub(super) fn played(steps: &[Step]) -> Harness {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 150), ..Default::default() })]
 
     #[test]
     fn what_is_told_is_the_history_in_order(steps in prop::collection::vec(step(), 0..60), at_once in 1usize..5) {

@@ -1,6 +1,8 @@
 //! Rows and commands that no correct binary wrote: refused or taken, never a
 //! panic, since they come from a disk and from peers.
 
+use skiff_test_support::settings::scaled;
+
 use super::*;
 use crate::conformance::fuzz::mutated;
 use crate::engine::Engine;
@@ -36,7 +38,7 @@ fn any_row() -> impl Strategy<Value = (usize, Vec<u8>, Vec<u8>)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 300), ..Default::default() })]
 
     #[test]
     fn strange_rows_never_panic(rows in prop::collection::vec(any_row(), 0..12)) {

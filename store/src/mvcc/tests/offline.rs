@@ -1,6 +1,8 @@
 //! What the offline tools stand on: the audit, the export, and the beginning
 //! of another cluster.
 
+use skiff_test_support::settings::scaled;
+
 use super::*;
 use crate::engine::{Engine, Op as RowOp};
 use crate::mvcc::audit::audit_in_pieces;
@@ -45,7 +47,7 @@ fn played(steps: &[Step]) -> Harness {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: scaled(48, 200), ..Default::default() })]
 
     #[test]
     fn a_store_passes_its_audit(steps in prop::collection::vec(step(), 0..60), compact: bool) {

@@ -1,25 +1,22 @@
 //! A private Galera cluster of MariaDB.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use super::mariadb::program;
 use super::process::{Process, Scratch, Stop, command_as, free_port, give, run};
+use crate::needs::{Need, has};
 
 /// The user that Debian's package makes. Nodes copy their data through rsync,
 /// whose server gives up the rights of root.
 const USER: &str = "mysql";
 
-/// Where Galera's library lies.
-const PROVIDERS: [&str; 2] = ["/usr/lib/galera/libgalera_smm.so", "/usr/lib/libgalera_smm.so"];
-
 /// Nodes that replicate to each other, with the user `skiff`, password `skiff`,
 /// that may do everything.
 pub struct GaleraCluster {
     nodes: Vec<Node>,
-    provider: &'static str,
+    provider: PathBuf,
 }
 
 struct Node {
@@ -30,12 +27,9 @@ struct Node {
 }
 
 impl GaleraCluster {
-    /// Starts a cluster; `None`, said loudly, where there is no Galera.
+    /// Starts a cluster; `None` without [`Need::Galera`].
     pub fn start(count: usize) -> Option<Self> {
-        let Some(provider) = PROVIDERS.into_iter().find(|path| Path::new(path).exists()) else {
-            eprintln!("SKIPPED: no Galera here; Debian's package galera-4 has it");
-            return None;
-        };
+        let provider = has(Need::Galera).then(|| Need::Galera.program("libgalera_smm.so"))?;
         let nodes = (0..count).map(|_| Node::new()).collect();
         let mut cluster = Self { nodes, provider };
         cluster.launch(0, true);
@@ -47,7 +41,7 @@ impl GaleraCluster {
         let peers: Vec<String> =
             self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.group_port)).collect();
         let node = &self.nodes[at];
-        let mut command = command_as(USER, program());
+        let mut command = command_as(USER, &Need::MariaDb.program("mariadbd"));
         let folder = node.folder.path();
         let (transfer, receive) = (free_port(), free_port());
         command
@@ -59,7 +53,7 @@ impl GaleraCluster {
             .args(["--bind-address=127.0.0.1", "--skip-name-resolve", "--max-connections=200"])
             .args(["--innodb-flush-log-at-trx-commit=2", "--innodb-autoinc-lock-mode=2", "--binlog-format=ROW"])
             .args(["--wsrep-on=ON", "--wsrep-cluster-name=skiff", "--wsrep-sst-method=rsync"])
-            .arg(format!("--wsrep-provider={}", self.provider))
+            .arg(format!("--wsrep-provider={}", self.provider.display()))
             .arg(format!("--wsrep-cluster-address=gcomm://{}", peers.join(",")))
             .arg(format!("--wsrep-node-address=127.0.0.1:{}", node.group_port))
             .arg(format!("--wsrep-node-name=n{at}"))
@@ -109,7 +103,7 @@ impl Node {
     fn new() -> Self {
         let folder = Scratch::new("skiff-galera-");
         give(folder.path(), USER);
-        let mut install = command_as(USER, Path::new("mariadb-install-db"));
+        let mut install = command_as(USER, &Need::MariaDb.program("mariadb-install-db"));
         install.arg("--no-defaults").arg(format!("--datadir={}", folder.path().join("data").display()));
         run(install
             .current_dir(folder.path())
@@ -123,7 +117,7 @@ impl Node {
         let file = folder.path().join("users.sql");
         std::fs::write(&file, format!("FLUSH PRIVILEGES;\n{users}")).expect("write the first statements");
         give(&file, USER);
-        let mut bootstrap = command_as(USER, program());
+        let mut bootstrap = command_as(USER, &Need::MariaDb.program("mariadbd"));
         bootstrap.current_dir(folder.path()).arg("--no-defaults").arg("--bootstrap");
         bootstrap.arg(format!("--datadir={}", folder.path().join("data").display()));
         bootstrap.stdin(std::fs::File::open(&file).expect("open the first statements"));

@@ -14,7 +14,7 @@ pub struct MysqlGroup {
 }
 
 impl MysqlGroup {
-    /// Starts a group; `None`, said loudly, where there is no MySQL.
+    /// Starts a group; `None` where there is no MySQL.
     pub fn start(count: usize) -> Option<Self> {
         let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let seeds: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();

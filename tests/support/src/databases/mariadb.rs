@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::Disk;
 use super::process::{Process, Scratch, Stop, free_port, is_root, listens, run};
+use crate::needs::Need;
 
 /// A MariaDB with the user `skiff`, password `skiff`, that may do everything.
 pub struct MariadbServer {
@@ -28,7 +29,7 @@ impl MariadbServer {
     /// As `start`, with more arguments.
     pub fn start_with(disk: Disk, arguments: &[&str]) -> Self {
         let folder = Scratch::new("skiff-mariadb-");
-        let mut install = Command::new("mariadb-install-db");
+        let mut install = Command::new(Need::MariaDb.program("mariadb-install-db"));
         install.arg("--no-defaults").arg(format!("--datadir={}", folder.path().join("data").display()));
         install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
         install.env("TMPDIR", folder.path());
@@ -47,7 +48,7 @@ impl MariadbServer {
 
     fn launch(&mut self) {
         let folder = self.folder.path();
-        let mut command = Command::new(program());
+        let mut command = Command::new(Need::MariaDb.program("mariadbd"));
         command
             .arg("--no-defaults")
             .arg(format!("--datadir={}", folder.join("data").display()))
@@ -105,8 +106,4 @@ impl MariadbServer {
     pub fn endpoint(&self, database: &str) -> String {
         format!("mysql://skiff:skiff@tcp(127.0.0.1:{})/{database}", self.port)
     }
-}
-
-pub(super) fn program() -> &'static Path {
-    Path::new(if Path::new("/usr/sbin/mariadbd").exists() { "/usr/sbin/mariadbd" } else { "mariadbd" })
 }

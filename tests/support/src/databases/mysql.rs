@@ -1,4 +1,4 @@
-//! A private MySQL 9, where `scripts/mysql.sh` has unpacked one.
+//! A private MySQL 9.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::Disk;
 use super::process::{Process, Scratch, Stop, free_port, is_root, listens, run};
+use crate::needs::{Need, has};
 
 /// A MySQL with the user `skiff`, password `skiff`, that may do everything.
 pub struct MysqlServer {
@@ -19,28 +20,15 @@ pub struct MysqlServer {
     process: Option<Process>,
 }
 
-/// The program that starts the unpacked server, where there is one.
-fn program() -> Option<PathBuf> {
-    let build = std::env::var_os("SKIFF_BUILD_DIR")
-        .map(PathBuf::from)
-        .or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache/skiff")))?;
-    let start = build.join("mysql/mysqld");
-    start.exists().then_some(start)
-}
-
 impl MysqlServer {
-    /// Makes a data folder and starts it; `None`, said loudly, where there is
-    /// no MySQL.
+    /// Makes a data folder and starts it; `None` without [`Need::MySql`].
     pub fn start(disk: Disk) -> Option<Self> {
         Self::start_with(disk, &[])
     }
 
     /// As `start`, with more arguments.
     pub fn start_with(disk: Disk, arguments: &[&str]) -> Option<Self> {
-        let Some(start) = program() else {
-            eprintln!("SKIPPED: no MySQL here; scripts/mysql.sh unpacks one");
-            return None;
-        };
+        let start = has(Need::MySql).then(|| Need::MySql.program("mysqld"))?;
         let folder = Scratch::new("skiff-mysql-");
         let init =
             "CREATE USER skiff@'%' IDENTIFIED BY 'skiff'; GRANT ALL ON *.* TO skiff@'%' WITH GRANT OPTION;\n";
@@ -98,7 +86,7 @@ impl MysqlServer {
 
     /// Has its administrator run statements; answers what they print.
     pub fn administer(&self, sql: &str) -> String {
-        let mut command = Command::new("mariadb");
+        let mut command = Command::new(Need::MariaDb.program("mariadb"));
         command.arg("--no-defaults").arg(format!("--socket={}", self.folder.path().join("socket").display()));
         run(command.args(["--user=root", "--batch", "--skip-column-names", "--execute", sql]))
     }

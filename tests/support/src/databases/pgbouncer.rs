@@ -1,11 +1,10 @@
 //! A private PgBouncer in front of a PostgreSQL.
 
-use std::path::Path;
-
 use rustix::process::Signal;
 
 use super::PostgresServer;
 use super::process::{Process, Scratch, command_as, free_port, give, listens};
+use crate::needs::Need;
 
 /// The user as whom it runs when we are root, for it refuses to be root.
 const USER: &str = "postgres";
@@ -25,7 +24,7 @@ impl PgBouncer {
         let port = free_port();
         write_settings(&folder, port, server.port);
         let file = folder.path().join("pgbouncer.ini");
-        let mut command = command_as(USER, Path::new("/usr/sbin/pgbouncer"));
+        let mut command = command_as(USER, &Need::PgBouncer.program("pgbouncer"));
         command.current_dir(folder.path()).arg(&file);
         let process = Process::start(command, folder.path(), Signal::INT, move || listens(port));
         Self { folder, port, process }

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use super::Disk;
 use super::process::{LIMIT, Process, Scratch, Stop, command_as, free_port, give, run};
+use crate::needs::Need;
 use crate::wait::{Poll, ensure};
 
 /// The user that Debian's package makes, as whom it runs when we are root.
@@ -23,24 +24,14 @@ pub struct PostgresServer {
     process: Option<Process>,
 }
 
-/// The programs of the newest version installed.
-fn programs() -> PathBuf {
-    let mut found: Vec<(u32, PathBuf)> = std::fs::read_dir("/usr/lib/postgresql")
-        .expect("PostgreSQL is installed (see scripts/deps.sh test)")
-        .filter_map(|entry| {
-            let path = entry.ok()?.path();
-            let version = path.file_name()?.to_str()?.parse().ok()?;
-            path.join("bin/initdb").exists().then(|| (version, path.join("bin")))
-        })
-        .collect();
-    found.sort();
-    found.pop().expect("PostgreSQL's server is installed (see scripts/deps.sh test)").1
+fn program(name: &str) -> PathBuf {
+    Need::Postgres.program(name)
 }
 
 impl PostgresServer {
     /// Its client program.
     pub fn psql() -> PathBuf {
-        programs().join("psql")
+        program("psql")
     }
 
     /// Makes a cluster and starts it.
@@ -55,7 +46,7 @@ impl PostgresServer {
         let password = folder.path().join("password");
         std::fs::write(&password, "postgres\n").expect("write the password");
         give(&password, USER);
-        run(command_as(USER, &programs().join("initdb"))
+        run(command_as(USER, &program("initdb"))
             .current_dir(folder.path())
             .args(["--no-sync", "--username=postgres", "--auth=scram-sha-256", "--encoding=UTF8"])
             // A locale whose order is not that of bytes shows what relies on it.
@@ -72,7 +63,7 @@ impl PostgresServer {
     pub fn standby_of(primary: &Self, settings: &[&str]) -> Self {
         let folder = Scratch::new("skiff-standby-");
         give(folder.path(), USER);
-        run(command_as(USER, &programs().join("pg_basebackup"))
+        run(command_as(USER, &program("pg_basebackup"))
             .current_dir(folder.path())
             .env("PGPASSWORD", "postgres")
             .args(["--write-recovery-conf", "--wal-method=stream", "--checkpoint=fast", "--no-sync"])
@@ -95,7 +86,7 @@ impl PostgresServer {
 
     /// Has a standby receive, and show nothing more.
     pub fn pause_replay(&self) {
-        run(Command::new(programs().join("psql"))
+        run(Command::new(program("psql"))
             .env("PGPASSWORD", "postgres")
             .args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres", "-d", "postgres"])
             .args(["-c", "SELECT pg_wal_replay_pause()"]));
@@ -103,14 +94,14 @@ impl PostgresServer {
 
     /// Makes a standby a primary, and waits until it is one.
     pub fn promote(&self) {
-        run(command_as(USER, &programs().join("pg_ctl"))
+        run(command_as(USER, &program("pg_ctl"))
             .current_dir(self.folder.path())
             .args(["promote", "--wait", "--pgdata"])
             .arg(self.folder.path().join("data")));
     }
 
     fn launch(&mut self) {
-        let mut command = command_as(USER, &programs().join("postgres"));
+        let mut command = command_as(USER, &program("postgres"));
         command.current_dir(self.folder.path()).arg("-D").arg(self.folder.path().join("data"));
         let mut settings = vec![
             format!("port={}", self.port),
@@ -127,7 +118,7 @@ impl PostgresServer {
         }
         let (port, socket) = (self.port, self.folder.path().to_owned());
         let ready = move || {
-            Command::new(programs().join("pg_isready"))
+            Command::new(program("pg_isready"))
                 .arg("-h")
                 .arg(&socket)
                 .args(["-p", &port.to_string()])

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::needs::{Need, require};
 pub use crate::ports::free_port;
 use crate::wait::Poll;
 
@@ -143,19 +144,38 @@ pub(super) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// `program`, as `user` when we are root.
+/// Whether we are root, and can run a database's programs as `user`. The root of a user namespace cannot, nor can that
+/// user enter root's home for a PostgreSQL that was downloaded.
+fn can_become(user: &str) -> bool {
+    let program = if user == "postgres" { Need::Postgres.program("initdb") } else { "/bin/sh".into() };
+    let mut probe = setpriv(user);
+    is_root() && probe.args(["test", "-x"]).arg(program).output().is_ok_and(|output| output.status.success())
+}
+
+fn setpriv(user: &str) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid", user, "--regid", user, "--clear-groups"]);
+    command
+}
+
+/// `program`, which refuses to run as root: as `user`, or else in a user namespace where we have another ID.
 pub(super) fn command_as(user: &str, program: &Path) -> Command {
     if !is_root() {
         return Command::new(program);
     }
-    let mut command = Command::new("setpriv");
-    command.args(["--reuid", user, "--regid", user, "--clear-groups"]).arg(program);
+    let mut command = setpriv(user);
+    if !can_become(user) {
+        require(Need::UserNamespaces);
+        command = Command::new("unshare");
+        command.args(["--map-user=65534", "--map-group=65534"]);
+    }
+    command.arg(program);
     command
 }
 
-/// Gives `path` to `user` when we are root.
+/// Gives `path` to `user`, if a database runs as that user.
 pub fn give(path: &Path, user: &str) {
-    if is_root() {
+    if can_become(user) {
         let done = Command::new("chown").arg("-R").arg(format!("{user}:{user}")).arg(path).status();
         assert!(done.expect("run chown").success(), "{} could not be given to {user}", path.display());
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tempfile::TempDir;
 
 use super::{Disk, MariadbServer, MysqlServer, PostgresServer};
+use crate::needs::{Need, has};
 
 /// A database of a test's own.
 pub struct TestDatabase {
@@ -39,6 +40,9 @@ pub fn mariadb() -> TestDatabase {
 /// A database on the shared MySQL, where there is one.
 pub fn mysql() -> Option<TestDatabase> {
     static SERVER: OnceLock<Option<MysqlServer>> = OnceLock::new();
+    if !has(Need::MySql) {
+        return None;
+    }
     let server = SERVER.get_or_init(|| MysqlServer::start(Disk::Relaxed)).as_ref()?;
     Some(TestDatabase { kind: "mysql", endpoint: server.endpoint(&fresh()), _folder: None })
 }

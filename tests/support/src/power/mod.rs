@@ -29,7 +29,7 @@ pub struct PowerDisk {
 impl PowerDisk {
     /// Whether this system lets file systems be made.
     pub fn possible() -> bool {
-        Path::new("/dev/fuse").exists()
+        crate::needs::Need::Fuse.check().is_ok()
     }
 
     /// Mounts an empty disk of so many MiB at `dir`. What a loss keeps follows from `seed`.

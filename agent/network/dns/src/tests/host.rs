@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::time::Instant;
 
 use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host};
+use skiff_test_support::needs::{Need, require};
 
 use super::*;
 use crate::listen::{self, Listener};
@@ -96,6 +97,7 @@ fn port_53_is_shared_with_the_hosts_own_server_whichever_starts_first() {
 
 #[test]
 fn a_host_port_takes_no_query_and_firewalls_see_port_53() {
+    require(Need::Nft);
     let bridge = Bridge::new().unwrap();
     let (node, pod) = node_and_pod(&bridge);
     let rules = "table inet other {
@@ -131,6 +133,7 @@ fn other_hosts_on_the_link_are_served_unless_the_list_of_clients_lacks_them() {
 
 #[test]
 fn routes_and_rules_are_repaired_replaced_and_removed_and_no_interface_has_the_address() {
+    require(Need::Nft);
     let bridge = Bridge::new().unwrap();
     let (node, pod) = node_and_pod(&bridge);
     let routes = || {

@@ -11,6 +11,7 @@ use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::events::Recorder;
 use skiff_kube::{Object, Task};
 use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host, done};
+use skiff_test_support::needs::{Need, require};
 use skiff_test_support::wait::{Poll, expect_that};
 
 use super::server::Server;
@@ -135,6 +136,7 @@ pub(super) struct Node {
 impl Node {
     /// Takes the calling thread into the node's network. The kubelet has reported nothing yet.
     pub(super) fn new() -> Node {
+        require(Need::Nft);
         let (bridge, server, dir) =
             (Bridge::new().unwrap(), Arc::new(Server::default()), tempfile::tempdir().unwrap());
         bridge.join().unwrap();

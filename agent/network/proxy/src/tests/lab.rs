@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use skiff_test_support::hosts::{AWAIT_NETWORK, Bridge, Host};
+use skiff_test_support::needs::{Need, require};
 
 use super::sh;
 use crate::route::Protocol;
@@ -18,6 +19,7 @@ const ENDPOINTS: [u8; 4] = [2, 3, 4, 5];
 
 /// Moves the calling thread to a new network.
 pub(super) fn isolate() -> Bridge {
+    require(Need::Nft);
     let bridge = Bridge::new().unwrap();
     bridge.join().unwrap();
     bridge

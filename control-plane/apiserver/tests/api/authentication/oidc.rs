@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_apiserver::auth::{ServiceKeys, Tokens};
 use skiff_apiserver::object;
+use skiff_test_support::needs::Need;
 use skiff_test_support::wait::expect_that;
 
 use super::{API, assert_rejected, file, review, start, whoami};
@@ -38,7 +39,9 @@ impl Key {
     }
 
     fn rsa() -> Key {
-        let made = std::process::Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]).output();
+        let made = std::process::Command::new(Need::OpenSsl.program("openssl"))
+            .args(["genpkey", "-algorithm", "RSA"])
+            .output();
         let pem = String::from_utf8(made.expect("openssl runs").stdout).unwrap();
         let private = EncodingKey::from_rsa_pem(pem.as_bytes()).unwrap();
         Key::of(&rcgen::KeyPair::from_pem(&pem).unwrap(), private, Algorithm::RS256)

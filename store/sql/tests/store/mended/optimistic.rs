@@ -127,7 +127,7 @@ async fn put_until(server: &SqlStore, calls: &Calls, fate: Fate) -> i64 {
 }
 
 async fn one_call_writes_the_rows_of_an_ordinary_transaction(base: Base) {
-    let (calls, reference) = (Arc::new(Calls::default()), Base::new(base.kind()).await.unwrap());
+    let (calls, reference) = (Arc::new(Calls::default()), Base::new(base.kind()).await);
     let servers = [
         hooks::server(&base, &calls, SqlConfig::default()).await,
         hooks::server(&reference, &Arc::new(Ordinary), SqlConfig::default()).await,

@@ -59,7 +59,7 @@ impl Hook for Ends {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_ends_within_a_transaction() {
-    let base = Base::new(Kind::Postgres).await.unwrap();
+    let base = Base::new(Kind::Postgres).await;
     let ends = Arc::new(Ends { db: base.database().await, next: Mutex::default() });
     let server = hooks::server(&base, &ends, SqlConfig::default()).await;
     let mut watcher = watch(&server);
@@ -102,7 +102,7 @@ impl Hook for Stalls {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stalled_writer_loses_the_lock_and_commits_with_a_longer_timeout() {
     let on = async |kind: Kind| {
-        let Some(base) = Base::new(kind).await else { return };
+        let base = Base::new(kind).await;
         let stalls = Arc::new(Stalls::default());
         let config = SqlConfig { request_timeout: DEADLINE, ..SqlConfig::default() };
         let server = hooks::server(&base, &stalls, config).await;

@@ -29,7 +29,7 @@ impl Hook for Fault {
 }
 
 async fn server() -> (Base, Arc<Fault>, Arc<skiff_sql::SqlStore>) {
-    let (base, fault) = (Base::new(Kind::Sqlite).await.unwrap(), Arc::new(Fault::default()));
+    let (base, fault) = (Base::new(Kind::Sqlite).await, Arc::new(Fault::default()));
     let server = hooks::server(&base, &fault, SqlConfig::default()).await;
     (base, fault, server)
 }

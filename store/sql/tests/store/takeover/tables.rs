@@ -40,7 +40,7 @@ async fn of_mysql() {
 async fn every_shape(kind: Kind) {
     let mut tests = JoinSet::new();
     for shape in shapes::of(kind) {
-        let (Some(refused), Some(mended)) = (Base::new(kind).await, Base::new(kind).await) else { return };
+        let (refused, mended) = (Base::new(kind).await, Base::new(kind).await);
         tests.spawn(async move {
             refused_until_mended(&refused, shape).await;
             mended_and_given_back(&mended, shape).await;

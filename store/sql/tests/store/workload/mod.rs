@@ -28,7 +28,7 @@ async fn every_replica_matches_the_model(base: Base) {
     let first = variable("SKIFF_SQL_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for seed in first..first + variable("SKIFF_SQL_SEEDS").unwrap_or(SEEDS) {
         println!("to replay: SKIFF_SQL_SEED={seed} SKIFF_SQL_SEEDS=1");
-        run::run(&Base::new(base.kind()).await.expect("another database"), seed).await;
+        run::run(&Base::new(base.kind()).await, seed).await;
     }
 }
 

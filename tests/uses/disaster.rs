@@ -1,15 +1,17 @@
 //! docs/backup-restore.md, typed as it is written, on the servers of docs/ha.md:
 //! all data directories are deleted under load, and the cluster comes back.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use serde_json::Value;
 use skiff_test_support::Scratch;
 use skiff_test_support::docs::blocks;
+use skiff_test_support::wait::ensure;
 
 use super::hosts::{Lab, eventually};
-use super::pages::{Machine, NAMES, follow};
+use super::machine::{Machine, NAMES, follow};
 
 /// Mounts the share on a machine, where the page has it, and types its settings.
 fn prepare(machine: &Machine, share: &Path, settings: &[String]) {
@@ -77,6 +79,25 @@ fn all_hold(machine: &Machine, count: usize, snapshot: &Path) {
     println!("{count} members hold the snapshot's {revision} revisions");
 }
 
+/// Waits until every server has archived what is written so far. A restore may take any server's archive, and maps a
+/// time to a revision by that server's samples.
+fn await_archives(machine: &Machine, share: &Path) {
+    let files = || -> BTreeSet<String> {
+        let entries = std::fs::read_dir(share).expect("the share").flatten();
+        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+    };
+    // A server's next file may have been begun already, and the one after it may only merge earlier ones.
+    for _ in 0..3 {
+        let earlier = files();
+        eventually("every server has archived more", || {
+            etcdctl(machine, "put tick tock")?;
+            let new = &files() - &earlier;
+            let has = |node: &&str| new.iter().any(|name| name.starts_with(&format!("archive-{node}-")));
+            ensure(NAMES[..3].iter().all(has), format_args!("the new files are {new:?}"))
+        });
+    }
+}
+
 fn lose_everything(machines: &mut [Machine]) {
     machines.iter_mut().for_each(Machine::power_off);
     for machine in machines {
@@ -122,20 +143,10 @@ fn a_cluster_comes_back_from_its_snapshots() {
     all_hold(&machines[2], 3, Path::new("/mnt/backup/kept"));
 
     etcdctl(&machines[0], "put moment before").expect("a write");
-    let archived = |machine: &Machine, what: &str| {
-        let written = etcdctl(machine, "get moment -w json").expect("a read");
-        let written: Value = serde_json::from_str(&written).expect("JSON");
-        let revision = written["kvs"][0]["mod_revision"].as_i64().expect("a revision");
-        eventually(what, || {
-            let newest =
-                snapshots(machine)?.iter().filter_map(|item| item["status"]["revision"].as_i64()).max();
-            if newest >= Some(revision) { Ok(()) } else { Err(format!("{newest:?} of {revision}")) }
-        });
-    };
-    archived(&machines[0], "the first value is archived");
+    await_archives(&machines[0], &backup);
     let at = machines[0].run("sleep 1; date +%s; sleep 1").expect("the time").trim().to_owned();
     etcdctl(&machines[0], "put moment after").expect("a write");
-    archived(&machines[0], "the second value is archived");
+    await_archives(&machines[0], &backup);
     lose_everything(&mut machines);
     // The first machine burned down: a new one gets its name.
     let token = std::fs::read(Path::new(&machines[1].home).join("token")).expect("the token");
