@@ -37,13 +37,13 @@ members() {
 with_parts() {
     local name
     for name in "$@"; do
-        echo "$name"
         # shellcheck disable=SC2046 # a list of names
         with_parts $(values "$name" needs)
+        echo "$name"
     done
 }
 
-# The needs of some groups, and all that those need.
+# The needs of some groups, each after all that it needs.
 closure() {
     # shellcheck disable=SC2046 # a list of names
     with_parts $(members "$@") | awk '!seen[$0]++'
@@ -225,7 +225,14 @@ meet() {
 
 case "${1:-}" in
 --fetch) for name in $(members "${@:2}"); do meet "$name" >/dev/null || true; done ;;
---check) for name in $(closure "${@:2}"); do may_be_met "$name" || remedy "$name"; done ;;
+--check)
+    declare -A lacking
+    for name in $(closure "${@:2}"); do
+        # The remedy of a part says more: without root, cgroups are not writable either.
+        for part in $(values "$name" needs); do lacking[$name]+="${lacking[$part]:-}"; done
+        [ -n "${lacking[$name]:-}" ] || may_be_met "$name" || { lacking[$name]=1 && remedy "$name"; }
+    done
+    ;;
 --packages)
     for name in $(closure "${@:2}"); do
         [ -z "$(rows "$name" package)" ] || may_be_met "$name" || values "$name" package | tr ' ' '\n'

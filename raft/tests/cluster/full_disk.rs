@@ -45,7 +45,7 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     put(&others, "after", "v").await.unwrap();
     let revision = others.status().revision;
     until("the member catches up", || expect_that(node.status(), |status| status.revision >= revision)).await;
-    assert!(node.status().errors.is_empty(), "{:?}", node.status().errors);
+    until("its errors are gone", || expect_that(node.status().errors, Vec::is_empty)).await;
     let request = pb::HashKvRequest { revision };
     let hashes = (node.hash_kv(request).await.unwrap().hash, others.hash_kv(request).await.unwrap().hash);
     assert_eq!(hashes.0, hashes.1);

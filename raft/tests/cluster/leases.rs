@@ -7,8 +7,9 @@ use skiff_test_support::wait::{Poll, expect_eq, expect_that};
 
 use crate::harness::{Cluster, get, put, until};
 
-async fn grant(node: &skiff_raft::Node, id: i64, ttl: i64) {
-    node.lease_grant(pb::LeaseGrantRequest { id, ttl }).await.unwrap();
+/// Grants a lease and puts a key with it; returns the granted TTL.
+async fn grant(node: &skiff_raft::Node, id: i64, ttl: i64) -> i64 {
+    let granted = node.lease_grant(pb::LeaseGrantRequest { id, ttl }).await.unwrap();
     let request = pb::PutRequest {
         key: Bytes::from(format!("lease-{id}")),
         value: Bytes::from_static(b"v"),
@@ -16,6 +17,7 @@ async fn grant(node: &skiff_raft::Node, id: i64, ttl: i64) {
         ..Default::default()
     };
     node.put(request).await.unwrap();
+    granted.ttl
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,7 +25,6 @@ async fn leases_expire_and_are_renewed_through_any_member() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    grant(cluster.node(follower), 1, 1).await;
     grant(cluster.node(follower), 2, 1000).await;
     let ttl = cluster.node(follower).lease_keep_alive(pb::LeaseKeepAliveRequest { id: 2 }).await.unwrap().ttl;
     assert_eq!(ttl, 1000);
@@ -32,8 +33,7 @@ async fn leases_expire_and_are_renewed_through_any_member() {
     assert!(left.ttl > 900 && left.granted_ttl == 1000, "{left:?}");
     assert_eq!(left.keys, [Bytes::from_static(b"lease-2")]);
     // The TTL was raised to the shortest one that outlives an election.
-    let raised = cluster.node(leader).lease_time_to_live(pb::LeaseTimeToLiveRequest { id: 1, keys: false });
-    assert_eq!(raised.await.unwrap().granted_ttl, 3);
+    assert_eq!(grant(cluster.node(follower), 1, 1).await, 3);
     let node = cluster.node(follower).clone();
     Poll::new(crate::harness::PATIENCE, std::time::Duration::from_millis(50))
         .until_async("the lease expires", async || {

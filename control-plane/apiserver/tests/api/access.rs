@@ -4,8 +4,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skiff_test_support::wait::expect_eq;
 
 use crate::client::{Reply, Server, text};
+use crate::node::eventually;
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
@@ -25,13 +27,10 @@ async fn as_account(server: &Server, token: &str, method: &str, path: &str, body
 
 /// Asks until the roles are known: they are followed, not asked for.
 async fn until(server: &Server, token: &str, path: &str, code: u16) {
-    loop {
-        let reply = as_account(server, token, "GET", path, Value::Null).await;
-        if reply.code == code {
-            return;
-        }
-        tokio::task::yield_now().await;
-    }
+    eventually(&format!("{path} gives {code}"), async || {
+        expect_eq(as_account(server, token, "GET", path, Value::Null).await.code, code)
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -14,9 +14,11 @@ use futures::StreamExt;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use skiff_test_support::wait::expect_that;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::client::{Reply, Server, text};
+use crate::node::eventually;
 use crate::program;
 
 const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -99,12 +101,8 @@ async fn register(server: &Server, port: u16, more: Value) -> Reply {
 
 /// Asks until the answer is as it should become.
 async fn until(server: &Server, path: &str, wanted: impl Fn(&Reply) -> bool) -> Reply {
-    loop {
-        let reply = server.get(path).await;
-        if wanted(&reply) {
-            return reply;
-        }
-    }
+    eventually(&format!("{path} gives what is wanted"), async || expect_that(server.get(path).await, &wanted))
+        .await
 }
 
 #[tokio::test]

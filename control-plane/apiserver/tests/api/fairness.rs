@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skiff_test_support::wait::expect_eq;
 
 use crate::client::{Reply, Server, text};
+use crate::node::eventually;
 
 const FLOWCONTROL: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -70,14 +72,13 @@ async fn crowded() -> Server {
 
 /// Waits until so many `devs` wait, and so many have seats.
 async fn until(server: &Server, waiting: &str, working: &str) {
-    loop {
+    eventually("so many requests wait and execute", async || {
         let table = server.get("/debug/api_priority_and_fairness/dump_priority_levels").await.body;
         let line = table.as_str().unwrap().lines().find(|line| line.starts_with("small,")).unwrap();
         let level: Vec<&str> = line.split(',').map(str::trim).collect();
-        if (level[4], level[5]) == (waiting, working) {
-            return;
-        }
-    }
+        expect_eq((level[4], level[5]), (waiting, working))
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -1,8 +1,10 @@
 //! Policies of users: those that judge objects, and those that change them.
 
 use serde_json::{Value, json};
+use skiff_test_support::wait::expect_that;
 
 use crate::client::{Reply, Server};
+use crate::node::eventually;
 
 const REGISTRATION: &str = "/apis/admissionregistration.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -35,13 +37,12 @@ async fn map(server: &Server, name: &str, data: Value) -> Reply {
 
 /// Makes maps until one is refused: policies are followed, not asked for.
 async fn until_refused(server: &Server, data: Value) -> Reply {
-    for number in 0.. {
-        let reply = map(server, &format!("try-{number}"), data.clone()).await;
-        if reply.code >= 400 {
-            return reply;
-        }
-    }
-    unreachable!("it is refused at some time")
+    let mut number = 0;
+    eventually("it is refused", async || {
+        number += 1;
+        expect_that(map(server, &format!("try-{number}"), data.clone()).await, |reply| reply.code >= 400)
+    })
+    .await
 }
 
 #[tokio::test]

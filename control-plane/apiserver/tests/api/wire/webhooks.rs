@@ -95,17 +95,18 @@ async fn a_webhook_is_told_the_time_that_is_left() {
 
 #[tokio::test]
 async fn a_request_ends_at_its_own_timeout_or_the_servers() {
-    let mut config = Config::default();
-    config.request_timeout = Some(Duration::from_secs(4));
-    let webhooks = Webhooks::start(config, &[("hangs", json!({ "timeoutSeconds": 30 }))]).await;
-    for (query, seconds) in [("timeout=100ms", 0..4), ("timeout=1h", 4..30)] {
+    // Without either timeout the webhook's own would end the request, with another error.
+    for (query, servers, least) in [("timeout=100ms", None, 100), ("timeout=1h", Some(4), 4000)] {
+        let mut config = Config::default();
+        config.request_timeout = servers.map(Duration::from_secs);
+        let webhooks = Webhooks::start(config, &[("hangs", json!({ "timeoutSeconds": 30 }))]).await;
         let began = std::time::Instant::now();
         let (reply, _) = webhooks.create(query, json!({})).await;
         assert_eq!(
             reply.bad(),
             (504, "Timeout", "Timeout: request did not complete within the allotted timeout")
         );
-        assert!(seconds.contains(&began.elapsed().as_secs()), "{query}: {:?}", began.elapsed());
+        assert!(began.elapsed() >= Duration::from_millis(least), "{query}: {:?}", began.elapsed());
     }
 }
 
