@@ -34,6 +34,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use skiff_test_support::settings::scaled;
+
 use crate::minimise::minimise;
 use crate::planted::Planted;
 use crate::run::{Report, run};
@@ -70,7 +72,7 @@ fn try_seed(seed: u64) -> Report {
 
 #[test]
 fn a_seed_is_one_history() {
-    for seed in 100..103 {
+    for seed in 100..scaled(101, 103) {
         let schedule = Schedule::new(seed);
         let runs = [Trace::with_text(), Trace::with_text()].map(|trace| {
             let report = run(seed, &schedule, None, &trace);
@@ -92,7 +94,7 @@ fn a_seed_is_one_history() {
 #[test]
 fn members_survive_any_trouble() {
     let mut sum = Report::default();
-    let count = number("SKIFF_SIM_SEEDS").unwrap_or(skiff_test_support::settings::scaled(6, 20));
+    let count = number("SKIFF_SIM_SEEDS").unwrap_or(scaled(6, 20));
     for seed in REGRESSIONS.iter().copied().chain(0..count) {
         add(&mut sum, try_seed(seed));
     }

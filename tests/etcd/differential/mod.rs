@@ -149,9 +149,10 @@ mod over_sql {
         compare(subject, &[Keys, Queues, Keys], setting("SKIFF_DIFF_SQL_BLOCKS", scaled(1, 3))).await;
     }
 
-    /// Skipped, said loudly, where there is no MySQL. Much of it is MariaDB's: one block is enough.
+    /// Much of it is MariaDB's: one block is enough.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn mysql() {
+    #[ignore = "run by make soak"]
+    async fn mysql_soak() {
         let server = tokio::task::block_in_place(|| MysqlServer::start(Disk::Relaxed));
         let Some(server) = server else { return };
         let endpoint = server.endpoint("{fresh}");
