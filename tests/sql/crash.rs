@@ -57,7 +57,7 @@ async fn nothing_acknowledged_is_lost_on_mariadb() {
     crash(&endpoint, 2, &mut server).await;
 }
 
-/// Skipped, said loudly, where there is no MySQL.
+/// Skipped where there is no MySQL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_on_mysql() {
     let server = tokio::task::block_in_place(|| MysqlServer::start(Disk::Durable));
