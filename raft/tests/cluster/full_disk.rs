@@ -18,6 +18,13 @@ async fn a_snapshot_without_room_waits_and_the_member_stays() {
     .await;
     let leader = cluster.leader().await;
     let late = (leader + 1) % 3;
+    // A member that stops with an entry that it has not applied serves no read until it has, which takes the snapshot.
+    // So the cluster's own first entries come before the write.
+    cluster.published().await;
+    until("there is a cluster version", || {
+        expect_that(cluster.node(leader).status(), |status| !status.cluster_version.is_empty())
+    })
+    .await;
     put(cluster.node(leader), "before", "v").await.unwrap();
     until("the member has it", || expect_that(cluster.node(late).status(), |status| status.revision >= 2))
         .await;
