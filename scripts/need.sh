@@ -169,7 +169,7 @@ link_programs() (
     mkdir -p "$TOOLS"
     # One at a time: several tests may ask at once.
     exec 8>"$TOOLS/lock"
-    flock 8
+    flock -w 900 8 || die "another run has held $TOOLS/lock for 15 minutes"
     ! is_linked "$name" || return 0
     [ ! -e "$failed" ] || return 1
     rm -rf "${TOOLS:?}/$name"

@@ -8,7 +8,7 @@
 bin="$BUILD/runtime/bin"
 mkdir -p "$bin"
 exec 7>"$BUILD/runtime/lock"
-flock 7
+flock -w 900 7 || die "another run has held $BUILD/runtime/lock for 15 minutes"
 missing=()
 for name in containerd runc cni kubectl crictl; do
     if ! found="$("$ROOT/scripts/need.sh" "$name" 7>&-)"; then
