@@ -16,6 +16,7 @@ TOOLS="$BUILD/tools"
 USAGE=2
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 cd "$ROOT"
+[ -z "${SKIFF_MYSQL_SUITE:-}" ] || say "ignoring SKIFF_MYSQL_SUITE: MySQL comes from PATH or conda-forge"
 
 # rows NAME [PATTERN]: the rows of a need whose kind matches.
 rows() {
