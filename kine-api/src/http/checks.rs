@@ -19,6 +19,8 @@ pub(super) enum Check {
     NonLearner,
     /// This member's disk takes writes. etcd has no such check: it ends at the first I/O error.
     Storage,
+    /// An external database takes writes.
+    Writable,
 }
 
 impl Check {
@@ -29,12 +31,13 @@ impl Check {
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
             Check::Storage => "storage",
+            Check::Writable => "writable",
         }
     }
 
     /// Whether `?verbose` lists it when it passes: a healthy member's answer is etcd's.
     pub(super) fn is_listed(self) -> bool {
-        self != Check::Storage
+        !matches!(self, Check::Storage | Check::Writable)
     }
 
     /// Runs the check; the error is the reason it failed.
@@ -47,6 +50,7 @@ impl Check {
             Check::SerializableRead => read(api, true).await,
             Check::LinearizableRead => read(api, false).await,
             Check::Storage => api.store.storage_fault().map_or(Ok(()), Err),
+            Check::Writable => api.store.write_fault().map_or(Ok(()), Err),
             Check::NonLearner => {
                 let learner = api.store.vitals().is_learner;
                 if learner { Err("not supported for learner".to_owned()) } else { Ok(()) }

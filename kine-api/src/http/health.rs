@@ -56,5 +56,8 @@ async fn reason(api: &Api, excluded_alarms: &[&str], serializable: bool) -> Opti
     if !serializable && status.leader == 0 {
         return Some("RAFT NO LEADER".to_owned());
     }
+    if !serializable && let Some(fault) = api.store.write_fault() {
+        return Some(format!("WRITE ERROR:{fault}"));
+    }
     checks::read(api, serializable).await.err().map(|error| format!("RANGE ERROR:{error}"))
 }

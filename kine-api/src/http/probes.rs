@@ -30,6 +30,7 @@ const PROBES: [Probe; 2] = [
             Check::LinearizableRead,
             Check::NonLearner,
             Check::Storage,
+            Check::Writable,
         ],
     },
 ];

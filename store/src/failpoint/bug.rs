@@ -6,16 +6,23 @@
 pub enum Bug {
     /// The replica of an SQL store is compacted beyond the database: deleted keys return.
     SqlReplicaCompactsAhead,
+    /// An SQL store stays with a primary that `default_transaction_read_only` has closed, and writes to it.
+    SqlWritesToFencedPrimary,
+    /// An SQL store takes a commit for replicated because it is visible.
+    SqlTrustsVisibleCommit,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: &[Bug] = &[Bug::SqlReplicaCompactsAhead];
+    pub const ALL: &[Bug] =
+        &[Bug::SqlReplicaCompactsAhead, Bug::SqlWritesToFencedPrimary, Bug::SqlTrustsVisibleCommit];
 
     /// Its name.
     pub const fn name(self) -> &'static str {
         match self {
             Bug::SqlReplicaCompactsAhead => "bug-sql-replica-compacts-ahead",
+            Bug::SqlWritesToFencedPrimary => "bug-sql-writes-to-fenced-primary",
+            Bug::SqlTrustsVisibleCommit => "bug-sql-trusts-visible-commit",
         }
     }
 }

@@ -28,6 +28,8 @@ enum Check {
     /// No write to the log hangs.
     Log,
     Datastore,
+    /// The datastore also takes writes.
+    DatastoreWritable,
     /// The caches that authorization reads are filled.
     Informers,
     /// The bootstrap objects exist, and the allocations of Services are repaired.
@@ -61,7 +63,7 @@ const CHECKS: [(&str, Check, bool); 28] = [
     ("ping", Check::Ping, false),
     ("log", Check::Log, false),
     ("etcd", Check::Datastore, false),
-    ("etcd-readiness", Check::Datastore, true),
+    ("etcd-readiness", Check::DatastoreWritable, true),
     ("kms-providers", Check::Kms, false),
     ("informer-sync", Check::Informers, true),
     ("poststarthook/generic-apiserver-start-informers", Check::Bootstrap, false),
@@ -172,6 +174,10 @@ impl ApiServer {
     async fn check(&self, check: Check) -> Result<(), Failure> {
         match check {
             Check::Datastore => self.check_datastore().await,
+            Check::DatastoreWritable => match self.engine.storage.write_fault() {
+                Some(fault) => Err(Failure::Fault(fault)),
+                None => self.check_datastore().await,
+            },
             Check::Informers => match tokio::time::timeout(TIMEOUT, self.wait_for_rbac_caches()).await {
                 Ok(Ok(())) => Ok(()),
                 _ => Err(Failure::NotFinished),

@@ -83,6 +83,11 @@ impl Storage {
         self.store.storage_fault()
     }
 
+    /// As [`Store::write_fault`].
+    pub(crate) fn write_fault(&self) -> Option<String> {
+        self.store.write_fault()
+    }
+
     /// Reads a value; `stale` allows a serializable read.
     ///
     /// # Errors

@@ -318,6 +318,12 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Why an external database refuses this member's writes. For readiness checks, not liveness: a restart would
+    /// not help. Never blocks.
+    fn write_fault(&self) -> Option<String> {
+        None
+    }
+
     /// The status fields every request needs. Called once or twice a request: must be cheap.
     fn vitals(&self) -> Vitals;
 
