@@ -39,6 +39,14 @@ pub struct DbError {
 /// The code of an error of TLS, which no database gives.
 const TLS: &str = "tls";
 
+/// PgBouncer's errors share one SQLSTATE, and are always in English.
+const STATEMENT_POOLING: &str = "statement pooling mode";
+
+/// The server asks for a login that is not supported or not allowed. No retry changes that.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct LoginRefused(pub(super) String);
+
 impl DbError {
     /// An error of `kind` with `message`.
     pub fn new(kind: DbErrorKind, message: impl Into<String>) -> Self {
@@ -66,7 +74,16 @@ impl DbError {
                 let (kind, code) = class(error.as_ref());
                 let shown = code.as_deref().unwrap_or("none");
                 let message = format!("database error (code {shown}): {}", error.message());
-                Self { kind, code, message }
+                let error = Self { kind, code, message };
+                match error.is_statement_pooling() {
+                    true => error.with_advice(
+                        "the store needs transactions: set PgBouncer's pool_mode to session or transaction",
+                    ),
+                    false => error,
+                }
+            }
+            sqlx::Error::Configuration(error) if error.is::<LoginRefused>() => {
+                Self::new(DbErrorKind::Denied, format!("failed to log in: {error}"))
             }
             // How the driver tells of what TLS objects to.
             sqlx::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => Self {
@@ -97,11 +114,15 @@ impl DbError {
     /// none is to be had.
     pub(super) fn while_opening(mut self, what: &str) -> Self {
         if matches!(self.kind, DbErrorKind::ConnectionLost) {
-            let insecure = self.code.as_deref() == Some(TLS);
-            self.kind = if insecure { DbErrorKind::Denied } else { DbErrorKind::Unreachable };
+            let is_final = self.code.as_deref() == Some(TLS) || self.is_statement_pooling();
+            self.kind = if is_final { DbErrorKind::Denied } else { DbErrorKind::Unreachable };
         }
         self.message = format!("failed to open {what}: {}", self.message);
         self
+    }
+
+    fn is_statement_pooling(&self) -> bool {
+        self.code() == Some("08P01") && self.message.contains(STATEMENT_POOLING)
     }
 
     /// Whether the connection can be used no more.

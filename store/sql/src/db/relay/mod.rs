@@ -1,11 +1,13 @@
 //! Connections whose TLS and login checks are done here and not by sqlx.
 //!
 //! sqlx builds its own rustls configuration and takes no socket from outside. It always trusts the system's CAs
-//! beside a CA file, refuses the certificates that [`skiff_tls`] is for, and has no CRLs, channel binding or
-//! keepalive. Where any of that matters, sqlx connects without TLS to a Unix socket of this process, and a task
-//! copies between that and the real connection. All other connections are sqlx's own.
+//! beside a CA file, refuses the certificates that [`skiff_tls`] is for, and has no CRLs, channel binding,
+//! keepalive or MariaDB logins. Where any of that matters, sqlx connects without TLS to a Unix socket of this process,
+//! and a task copies between that and the real connection. All other connections are sqlx's own.
 
+mod ed25519;
 mod mysql;
+mod parsec;
 mod postgres;
 mod scram;
 mod tls;
@@ -19,6 +21,7 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 
 pub(super) use self::mysql::MysqlDialer;
 pub(super) use self::postgres::PostgresDialer;
+use super::error::LoginRefused;
 
 /// Bytes copied at a time, in each direction.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -106,6 +109,27 @@ async fn connect_tcp(host: &str, port: u16) -> io::Result<TcpStream> {
 /// Whether sqlx's own TLS handshake failed, as it does for a certificate of version 1.
 fn is_tls_failure(error: &Error) -> bool {
     matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::InvalidData)
+}
+
+/// Whether sqlx lacks the login that the server asks for. Only its text tells this from a garbled response.
+fn is_unknown_login(error: &Error) -> bool {
+    let marks = [
+        "authentication plugin",
+        "cleartext_plugin",
+        "authentication method",
+        "SASL authentication mechanisms",
+    ];
+    matches!(error, Error::Protocol(text) if marks.iter().any(|mark| text.contains(*mark)))
+}
+
+/// The login cannot succeed, however often it is tried.
+fn refused(why: impl Into<String>) -> Error {
+    Error::Configuration(Box::new(LoginRefused(why.into())))
+}
+
+/// Makes sqlx's error final if it is about a login that the relay could not do for it either.
+fn refuse_unknown_login(error: Error) -> Error {
+    if is_unknown_login(&error) { refused(error.to_string()) } else { error }
 }
 
 /// The connection would be less secure than was asked for.

@@ -1,5 +1,6 @@
 //! Opening a connection to MySQL or MariaDB: the protocol's connection phase.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::try_join;
@@ -10,7 +11,10 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::UnixStream;
 
 use super::tls::TlsSettings;
-use super::{Relay, Stream, connect_tcp, insecure, is_tls_failure, read_body, send, splice};
+use super::{
+    Relay, Stream, connect_tcp, ed25519, insecure, is_tls_failure, is_unknown_login, parsec, read_body,
+    refuse_unknown_login, refused, send, splice,
+};
 use crate::endpoint::{MysqlAddress, MysqlEndpoint, MysqlOptions, MysqlTls};
 
 /// `CLIENT_SSL`, in the second byte of the capabilities.
@@ -61,7 +65,9 @@ impl MysqlDialer {
         };
         if !self.relayed.load(Ordering::Relaxed) {
             match options.clone().ssl_mode(way).connect().await {
-                Err(error) if is_tls_failure(&error) => self.relayed.store(true, Ordering::Relaxed),
+                Err(error) if is_tls_failure(&error) || is_unknown_login(&error) => {
+                    self.relayed.store(true, Ordering::Relaxed)
+                }
                 opened => return opened,
             }
         }
@@ -73,7 +79,10 @@ impl MysqlDialer {
             Ok::<_, Error>(())
         };
         let options = options.clone().socket(&relay.name).ssl_mode(MySqlSslMode::Disabled);
-        try_join(serve, options.connect()).await.map(|((), connection)| connection)
+        try_join(serve, options.connect())
+            .await
+            .map(|((), connection)| connection)
+            .map_err(refuse_unknown_login)
     }
 
     /// Connects, and puts the TLS handshake between the server's greeting and sqlx's response.
@@ -123,21 +132,51 @@ impl MysqlDialer {
         remote: &mut Stream,
         encrypted: bool,
     ) -> Result<(), Error> {
+        let password = self.endpoint.password.as_ref().map_or("", |password| password.reveal()).as_bytes();
+        let mut parsec_scramble: Option<Vec<u8>> = None;
         loop {
             let packet = Packet::read(remote).await?;
+            if let Some(scramble) = parsec_scramble.take()
+                && !matches!(packet.body.first(), Some(&(OK | ERROR | AUTH_SWITCH)))
+            {
+                // Not every version marks the ext-salt.
+                let salt = packet.body.strip_prefix(&[MORE_DATA]).unwrap_or(&packet.body).to_vec();
+                let password = password.to_vec();
+                let respond =
+                    tokio::task::spawn_blocking(move || parsec::respond(&password, &scramble, &salt));
+                let response = respond.await.map_err(io::Error::other)??;
+                send(remote, &packet.reply(response)).await?;
+                continue;
+            }
             let wants_password = match packet.body.as_slice() {
                 [AUTH_SWITCH, rest @ ..] => {
                     let plugin = rest.split(|b| *b == 0).next().unwrap_or_default();
                     self.check_plugin(plugin)?;
-                    plugin == b"sha256_password"
+                    let scramble = rest.get(plugin.len() + 1..).unwrap_or_default();
+                    match plugin {
+                        b"mysql_native_password" | b"caching_sha2_password" | b"mysql_clear_password" => {
+                            false
+                        }
+                        b"sha256_password" => true,
+                        b"client_ed25519" => {
+                            send(remote, &packet.reply(ed25519::sign(password, scramble))).await?;
+                            continue;
+                        }
+                        b"parsec" => {
+                            // An empty packet asks for the ext-salt.
+                            parsec_scramble = Some(scramble.to_vec());
+                            send(remote, &packet.reply(Vec::new())).await?;
+                            continue;
+                        }
+                        _ => return Err(unsupported(plugin)),
+                    }
                 }
                 body => body == [MORE_DATA, FULL_AUTH],
             };
             // Inside TLS these plugins take the password itself; sqlx, unaware of it, would ask for an RSA key.
             if wants_password && encrypted {
-                let password = self.endpoint.password.as_ref().map_or("", |password| password.reveal());
-                let body = [password.as_bytes(), &[0]].concat();
-                send(remote, &Packet { sequence: packet.sequence.wrapping_add(1), body }.encode()).await?;
+                let body = [password, &[0]].concat();
+                send(remote, &packet.reply(body)).await?;
                 continue;
             }
             send(local, &packet.encode()).await?;
@@ -155,11 +194,19 @@ impl MysqlDialer {
             b"mysql_clear_password" if !self.endpoint.cleartext_password => "allowCleartextPasswords",
             _ => return Ok(()),
         };
-        Err(insecure(format!(
+        Err(refused(format!(
             "the server asks for {}, and {parameter} is false",
             String::from_utf8_lossy(plugin)
         )))
     }
+}
+
+fn unsupported(plugin: &[u8]) -> Error {
+    let name = plugin.escape_ascii().to_string();
+    refused(format!(
+        "the authentication plugin {name:.64} is not supported: use an account with caching_sha2_password, \
+         mysql_native_password, ed25519 or parsec"
+    ))
 }
 
 /// The capabilities follow the server's version, the connection's id (4 bytes), a scramble (8) and a filler.
@@ -181,6 +228,11 @@ impl Packet {
             0 if sequence == 0 => Err(Error::Protocol("empty server greeting".to_owned())),
             length => Ok(Self { sequence, body: read_body(from, length as usize).await? }),
         }
+    }
+
+    /// The encoded packet that answers this one.
+    fn reply(&self, body: Vec<u8>) -> Vec<u8> {
+        Self { sequence: self.sequence.wrapping_add(1), body }.encode()
     }
 
     fn encode(&self) -> Vec<u8> {

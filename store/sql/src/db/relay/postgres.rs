@@ -14,7 +14,10 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::tls::TlsSettings;
-use super::{Relay, Stream, connect_tcp, insecure, is_tls_failure, read_body, scram, send, splice};
+use super::{
+    Relay, Stream, connect_tcp, insecure, is_tls_failure, read_body, refuse_unknown_login, refused, scram,
+    send, splice,
+};
 use crate::endpoint::{
     AuthMethod, ChannelBinding, ClientOptions, Keepalive, PostgresEndpoint, PostgresHost, PostgresTls,
     Secret, password_from_file,
@@ -120,10 +123,10 @@ impl PostgresDialer {
         if let Some(password) = &password {
             options = options.password(password.reveal());
         }
-        if !self.relayed.load(Ordering::Relaxed) {
+        if !self.relayed.load(Ordering::Relaxed) && !self.needs_own_scram(password.as_ref()) {
             match open(options.clone().ssl_mode(way)).await {
                 Err(error) if is_tls_failure(&error) => self.relayed.store(true, Ordering::Relaxed),
-                opened => return opened.map(|connection| (connection, None)),
+                opened => return opened.map(|connection| (connection, None)).map_err(refuse_unknown_login),
             }
         }
         let relay = Relay::bind(&format!("/.s.PGSQL.{}", self.host.port))?;
@@ -135,8 +138,14 @@ impl PostgresDialer {
             Ok::<_, Error>(())
         };
         let ((), connection) =
-            try_join(serve, open(options.socket(&relay.name).ssl_mode(PgSslMode::Disable))).await?;
+            try_join(serve, open(options.socket(&relay.name).ssl_mode(PgSslMode::Disable)))
+                .await
+                .map_err(refuse_unknown_login)?;
         Ok((connection, Some(relay)))
+    }
+
+    fn needs_own_scram(&self, password: Option<&Secret>) -> bool {
+        scram::exceeds_driver(self.options.get_username(), password.map_or("", Secret::reveal))
     }
 
     /// The endpoint's password, or that which the password file has now.
@@ -219,7 +228,7 @@ impl PostgresDialer {
                 MD5 => AuthMethod::Md5,
                 SASL => AuthMethod::Scram,
                 other => {
-                    return Err(insecure(format!(
+                    return Err(refused(format!(
                         "the server's authentication method {other} is not supported"
                     )));
                 }
@@ -230,12 +239,15 @@ impl PostgresDialer {
                     "require_auth does not allow the server's authentication method, {name}"
                 )));
             }
-            let can_bind =
-                code == SASL && data.split(|b| *b == 0).any(|name| name == scram::MECHANISM.as_bytes());
+            let offers = |mechanism: &str| {
+                code == SASL && data.split(|b| *b == 0).any(|name| name == mechanism.as_bytes())
+            };
+            let can_bind = offers(scram::BOUND);
             if let Some(certificate) =
                 certificate.as_ref().filter(|_| can_bind && binding != ChannelBinding::Disable)
             {
-                if let Some(refusal) = authenticate(remote, certificate, password.clone()).await? {
+                let exchange = scram::Exchange::bound(certificate)?;
+                if let Some(refusal) = authenticate(remote, exchange, password.clone()).await? {
                     return Ok(send(local, &refusal.encode()).await?);
                 }
                 bound = true;
@@ -243,6 +255,14 @@ impl PostgresDialer {
             }
             if binding == ChannelBinding::Require && !(bound && code == OK) {
                 return Err(insecure("channel_binding is require, but the server authenticates without it"));
+            }
+            if offers(scram::UNBOUND) && self.needs_own_scram(password.as_ref()) {
+                if let Some(refusal) =
+                    authenticate(remote, scram::Exchange::unbound(), password.clone()).await?
+                {
+                    return Ok(send(local, &refusal.encode()).await?);
+                }
+                continue;
             }
             send(local, &message.encode()).await?;
             match code {
@@ -254,16 +274,15 @@ impl PostgresDialer {
     }
 }
 
-/// Logs in with channel binding, which sqlx cannot. Returns the server's error message, if it sends one.
+/// Logs in by SCRAM in sqlx's place. Returns the server's error message, if it sends one.
 async fn authenticate(
     remote: &mut Stream,
-    certificate: &CertificateDer<'_>,
+    exchange: scram::Exchange,
     password: Option<Secret>,
 ) -> Result<Option<Message>, Error> {
-    let exchange = scram::Exchange::new(certificate)?;
     let first = exchange.client_first();
     let length = u32::try_from(first.len()).unwrap_or(u32::MAX).to_be_bytes();
-    let body = [scram::MECHANISM.as_bytes(), &[0], &length, first.as_bytes()].concat();
+    let body = [exchange.mechanism().as_bytes(), &[0], &length, first.as_bytes()].concat();
     let answer = ask(remote, body).await?;
     if answer.tag == b'E' {
         return Ok(Some(answer));

@@ -1,5 +1,6 @@
-//! The client of SCRAM-SHA-256-PLUS (RFC 5802, RFC 7677) with the binding `tls-server-end-point` (RFC 5929).
+//! The client of SCRAM-SHA-256 (RFC 5802, RFC 7677), plain or with the binding `tls-server-end-point` (RFC 5929).
 
+use std::borrow::Cow;
 use std::num::NonZeroU32;
 
 use base64::Engine;
@@ -10,16 +11,16 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::insecure;
 
-pub(super) const MECHANISM: &str = "SCRAM-SHA-256-PLUS";
-const GS2_HEADER: &str = "p=tls-server-end-point,,";
+pub(super) const BOUND: &str = "SCRAM-SHA-256-PLUS";
+pub(super) const UNBOUND: &str = "SCRAM-SHA-256";
 /// The most iterations that a server may ask for; Postgres's default is 4096.
 const MAX_ITERATIONS: u32 = 10_000_000;
 
 /// An exchange before the server's first message.
 pub(super) struct Exchange {
     nonce: String,
-    /// The hash of the server's certificate.
-    end_point: digest::Digest,
+    /// The hash of the server's certificate, with channel binding.
+    end_point: Option<digest::Digest>,
 }
 
 /// The client's last message, and what checks the server's.
@@ -30,7 +31,11 @@ pub(super) struct Proof {
 }
 
 impl Exchange {
-    pub(super) fn new(certificate: &[u8]) -> Result<Self, Error> {
+    pub(super) fn unbound() -> Self {
+        Self { nonce: BASE64_STANDARD.encode(rand::random::<[u8; 18]>()), end_point: None }
+    }
+
+    pub(super) fn bound(certificate: &[u8]) -> Result<Self, Error> {
         let parsed = X509Certificate::from_der(certificate).ok();
         let signed_by =
             parsed.map(|(_, it)| it.signature_algorithm.algorithm.to_id_string()).unwrap_or_default();
@@ -47,13 +52,20 @@ impl Exchange {
                 )));
             }
         };
-        let nonce = BASE64_STANDARD.encode(rand::random::<[u8; 18]>());
-        Ok(Self { nonce, end_point: digest::digest(hash, certificate) })
+        Ok(Self { end_point: Some(digest::digest(hash, certificate)), ..Self::unbound() })
+    }
+
+    pub(super) fn mechanism(&self) -> &'static str {
+        if self.end_point.is_some() { BOUND } else { UNBOUND }
+    }
+
+    fn gs2_header(&self) -> &'static str {
+        if self.end_point.is_some() { "p=tls-server-end-point,," } else { "n,," }
     }
 
     /// Postgres takes the user's name from the start-up message.
     pub(super) fn client_first(&self) -> String {
-        format!("{GS2_HEADER}n=,r={}", self.nonce)
+        format!("{}n=,r={}", self.gs2_header(), self.nonce)
     }
 
     /// Answers the server's first message. Takes milliseconds of CPU time.
@@ -66,7 +78,7 @@ impl Exchange {
             return Err(insecure("the server's first SCRAM message is invalid"));
         };
         // As with libpq, a password that SASLprep refuses is taken as it is.
-        let password = stringprep::saslprep(password).unwrap_or(password.into());
+        let password = saslprep(password).unwrap_or(password.into());
         let mut salted = [0; digest::SHA256_OUTPUT_LEN];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, password.as_bytes(), &mut salted);
         let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
@@ -74,7 +86,8 @@ impl Exchange {
         let server_key = key(hmac::sign(&key(&salted), b"Server Key").as_ref());
         let stored_key = key(digest::digest(&digest::SHA256, client_key.as_ref()).as_ref());
 
-        let binding = BASE64_STANDARD.encode([GS2_HEADER.as_bytes(), self.end_point.as_ref()].concat());
+        let end_point: &[u8] = self.end_point.as_ref().map(AsRef::<[u8]>::as_ref).unwrap_or_default();
+        let binding = BASE64_STANDARD.encode([self.gs2_header().as_bytes(), end_point].concat());
         let without_proof = format!("c={binding},r={nonce}");
         let transcript = format!("n=,r={},{server_first},{without_proof}", self.nonce);
         let signature = hmac::sign(&stored_key, transcript.as_bytes());
@@ -96,6 +109,17 @@ impl Proof {
     }
 }
 
+/// SASLprep as Postgres has it: unassigned code points count before normalization, and something must be left.
+fn saslprep(text: &str) -> Option<Cow<'_, str>> {
+    let assigned = !text.chars().any(stringprep::tables::unassigned_code_point);
+    stringprep::saslprep(text).ok().filter(|prepared| assigned && prepared.is_empty() == text.is_empty())
+}
+
+/// Whether sqlx would fail with these credentials. It prepares the user's name together with the attribute's.
+pub(super) fn exceeds_driver(user: &str, password: &str) -> bool {
+    saslprep(password).is_none() || saslprep(&format!("n={user}")).is_none()
+}
+
 fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
     message.split(',').find_map(|part| part.strip_prefix(name))
 }
@@ -106,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_server_must_extend_the_nonce_and_prove_itself() {
-        let exchange = Exchange { nonce: "ours".to_owned(), end_point: digest::digest(&digest::SHA256, b"") };
+        let exchange = Exchange { nonce: "ours".to_owned(), end_point: None };
         for wrong in ["r=theirs,s=AAAA,i=1", "r=ours1,s=AAAA,i=0", "r=ours1,s=AAAA,i=10000001", "r=ours1,i=1"]
         {
             assert!(exchange.client_final(wrong, "pw").is_err(), "{wrong}");
