@@ -100,15 +100,41 @@ fn is_collision(error: &DbError) -> bool {
 }
 
 async fn create(db: &dyn Database) -> Result<(), DbError> {
-    let dialect = db.dialect();
     let mut session = db.session().await?;
     session.set_limit(LIMIT);
-    for sql in dialect.create_kine_table().into_iter().chain(own_tables(dialect)) {
-        session.execute(&sql, &[]).await?;
-    }
+    create_missing(session.as_mut(), db.dialect()).await?;
     let rows = session.query("SELECT id FROM kine WHERE name = ?", &[compact_name()]).await?;
     if rows.is_empty() {
         insert_compact_row(session.as_mut()).await?;
+    }
+    Ok(())
+}
+
+/// Creates the tables and indexes that the catalogue lacks. `IF NOT EXISTS` alone is not harmless: Postgres first
+/// locks an index's table against writes, and MySQL and Galera replicate the statement.
+///
+/// # Errors
+/// The database failed.
+pub(crate) async fn create_missing(session: &mut dyn Session, dialect: &dyn Dialect) -> Result<(), DbError> {
+    let (catalogue, options) = match dialect.kind() {
+        DialectKind::Sqlite => ("sqlite_master WHERE name", ""),
+        DialectKind::Postgres => (
+            "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE nspname = current_schema() AND relname",
+            "",
+        ),
+        DialectKind::Mysql | DialectKind::Mariadb => {
+            ("information_schema.tables WHERE table_schema = DATABASE() AND table_name", " ENGINE=InnoDB")
+        }
+    };
+    for sql in dialect.create_kine_table().into_iter().chain(own_tables(dialect)) {
+        let name = sql
+            .split_once(" IF NOT EXISTS ")
+            .and_then(|(_, rest)| rest.split(' ').next())
+            .unwrap_or_default();
+        // Not an argument, so that the name gets a store's table prefix.
+        if session.query(&format!("SELECT 1 FROM {catalogue} = '{name}'"), &[]).await?.is_empty() {
+            session.execute(&format!("{sql}{options}"), &[]).await?;
+        }
     }
     Ok(())
 }

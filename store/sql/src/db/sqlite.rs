@@ -9,10 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sqlx::error::DatabaseError;
-use sqlx::sqlite::{
-    SqliteArguments, SqliteAutoVacuum, SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteRow,
-    SqliteSynchronous,
-};
+use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteConnection, SqliteRow, SqliteSynchronous};
 use sqlx::{Arguments, AssertSqlSafe, ConnectOptions, Row as _, TypeInfo, ValueRef};
 use tokio::sync::Semaphore;
 
@@ -23,6 +20,8 @@ use crate::endpoint::{SqliteEndpoint, Synchronous};
 
 /// Bytes that the write-ahead log keeps of the disk when it begins anew: 32 MiB.
 const JOURNAL_BYTES: &str = "33554432";
+/// A value of `PRAGMA auto_vacuum`.
+const INCREMENTAL: i64 = 2;
 
 struct SqliteDriver {
     options: SqliteConnectOptions,
@@ -46,8 +45,6 @@ pub(super) async fn connect(
     let driver = SqliteDriver {
         options: SqliteConnectOptions::new()
             .filename(&endpoint.path)
-            .auto_vacuum(SqliteAutoVacuum::Incremental)
-            .journal_mode(SqliteJournalMode::Wal)
             // kine takes NORMAL, with which a power cut may lose commits that
             // were acknowledged. etcd promises that none is lost.
             .synchronous(match endpoint.synchronous {
@@ -88,6 +85,20 @@ fn create(path: &Path) -> Result<(), DbError> {
     }
 }
 
+impl SqliteDriver {
+    async fn connect(&self) -> Result<SqliteConnection, DbError> {
+        let mut connection = self.options.connect().await.map_err(|error| failed(&error))?;
+        // Setting it on a file that has it takes the write lock. A new file must get it before its journal mode;
+        // one of kine gets it at this connection's VACUUM.
+        let mode = self.query(&mut connection, "PRAGMA auto_vacuum", &[]).await?;
+        if mode.first().map(|row| row.int(0)).transpose()? != Some(INCREMENTAL) {
+            self.simple(&mut connection, "PRAGMA auto_vacuum = INCREMENTAL").await?;
+        }
+        self.simple(&mut connection, "PRAGMA journal_mode = WAL").await?;
+        Ok(connection)
+    }
+}
+
 impl Driver for SqliteDriver {
     type Connection = SqliteConnection;
 
@@ -96,9 +107,7 @@ impl Driver for SqliteDriver {
     }
 
     fn open(&self) -> BoxFuture<'_, Result<SqliteConnection, DbError>> {
-        Box::pin(async {
-            self.options.connect().await.map_err(|error| failed(&error).while_opening("the SQLite file"))
-        })
+        Box::pin(async { self.connect().await.map_err(|error| error.while_opening("the SQLite file")) })
     }
 
     fn query<'a>(
