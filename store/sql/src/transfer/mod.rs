@@ -19,6 +19,7 @@ mod replace;
 pub use import::Import;
 pub use reader::Reader;
 pub use replace::Replacement;
+pub(crate) use replace::ping::answer_restore;
 
 use skiff_store::{Error, Result};
 

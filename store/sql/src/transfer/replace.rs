@@ -5,7 +5,11 @@
 //! step, after which the old tables are still there, under another name.
 //!
 //! For an account that may create no schema or database, the new tables and then the old ones
-//! lie in the store's own, with a prefix to their names.
+//! lie in the store's own, with a prefix to their names. So they do on a MySQL that may have
+//! replicas, which may follow that one database only.
+
+pub(super) mod ping;
+mod published;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -38,6 +42,8 @@ pub struct Replacement {
     beside: Endpoint,
     /// Whether the new tables lie among the old ones.
     prefixed: bool,
+    /// Whether Postgres publishes the old tables.
+    published: bool,
 }
 
 impl Replacement {
@@ -68,7 +74,9 @@ impl Replacement {
         };
         let prefixed = beside.is_none();
         let beside = beside.unwrap_or_else(|| db::with_table_prefix(target, PREFIX));
-        Ok(Self { target: target.clone(), beside, prefixed })
+        let published =
+            matches!(target, Endpoint::Postgres(_)) && stage_if_published(target, &beside).await?;
+        Ok(Self { target: target.clone(), beside, prefixed, published })
     }
 
     /// What is to be filled.
@@ -94,13 +102,14 @@ impl Replacement {
             }
             (Endpoint::Postgres(_) | Endpoint::Mysql(_), _) => {
                 let db = open(&self.target).await?;
-                unused(db.as_ref()).await?;
+                unused(db.as_ref(), true).await?;
                 let ending = ending.replace('-', "_");
                 let moved = match (&self.target, &self.beside) {
                     (Endpoint::Mysql(target), Endpoint::Mysql(beside)) => {
                         let beside = Some(beside.database.as_str()).filter(|_| !self.prefixed);
                         rename_tables(db.as_ref(), &target.database, beside, &ending).await
                     }
+                    _ if self.published => published::replace_rows(db.as_ref(), self.prefixed, &ending).await,
                     _ if self.prefixed => rename_relations(db.as_ref(), &ending).await,
                     _ => move_schemas(db.as_ref(), &format!("skiff_{ending}")).await,
                 };
@@ -118,8 +127,22 @@ async fn open(endpoint: &Endpoint) -> Result<Arc<dyn Database>> {
 }
 
 /// Refuses a database to which servers are connected: they would go on with what is gone.
+async fn unused(db: &dyn Database, again: bool) -> Result<()> {
+    none_listed(db).await?;
+    if matches!(db.dialect().kind(), DialectKind::Mysql | DialectKind::Mariadb)
+        && ping::any_unlisted(db, again).await.map_err(|error| store_error(&error))?
+    {
+        return Err(Error::Other(
+            "a server is using this database through another node or account: stop all servers first"
+                .to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+/// Looks for servers in the list of sessions.
 /// On PostgreSQL those of kine and K3s give no name; who looks at it with psql may stay.
-async fn unused(db: &dyn Database) -> Result<()> {
+async fn none_listed(db: &dyn Database) -> Result<()> {
     let sql = match db.dialect().kind() {
         DialectKind::Postgres => {
             "SELECT COUNT(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() \
@@ -159,16 +182,19 @@ fn is_out_of_reach(error: &DbError) -> bool {
     error.kind() == DbErrorKind::Denied || error.code().is_some_and(|code| BAD_NAME.contains(&code))
 }
 
-/// Makes an empty schema or database by `statements`; false if the account cannot. Either way the prefixed tables
-/// of a restore that was interrupted are dropped.
+/// Makes an empty schema or database by `statements`; false if the account cannot, or a replica might skip it.
+/// Either way the prefixed tables of a restore that was interrupted are dropped.
 async fn make_place(target: &Endpoint, statements: [String; 2]) -> Result<bool> {
     let db = open(target).await?;
-    unused(db.as_ref()).await?;
+    unused(db.as_ref(), false).await?;
     let work = async {
         let mut session = db.session().await?;
         session.set_limit(LIMIT);
         let tables = TABLES.map(|table| format!("{PREFIX}{table}")).join(", ");
         session.execute(&format!("DROP TABLE IF EXISTS {tables}"), &[]).await?;
+        if matches!(target, Endpoint::Mysql(_)) && ping::may_replicate(session.as_mut()).await? {
+            return Ok(false);
+        }
         for sql in &statements {
             match session.execute(sql, &[]).await {
                 Err(error) if is_out_of_reach(&error) => return Ok(false),
@@ -205,6 +231,20 @@ async fn begin_postgres(target: &Endpoint, postgres: &PostgresEndpoint) -> Resul
                 .to_owned(),
         )),
     }
+}
+
+/// Whether the old tables are published; if so, creates the new ones where no subscriber sees them.
+async fn stage_if_published(target: &Endpoint, beside: &Endpoint) -> Result<bool> {
+    let db = open(target).await?;
+    let found = async { published::is_published(db.session().await?.as_mut()).await }.await;
+    db.close().await;
+    if !found.map_err(|error| store_error(&error))? {
+        return Ok(false);
+    }
+    let db = open(beside).await?;
+    let staged = published::stage(db.as_ref()).await;
+    db.close().await;
+    staged.map(|()| true).map_err(|error| store_error(&error))
 }
 
 async fn current_schema(session: &mut dyn Session) -> Result<String, DbError> {
@@ -289,10 +329,14 @@ async fn rename_tables(
         "SELECT CAST(table_name AS CHAR) FROM information_schema.tables WHERE table_schema = DATABASE()";
     let there = names(session.query(there, &[]).await?)?;
     let aside = format!("{here}_{ending}");
-    let (old, place) = match session.execute(&format!("CREATE DATABASE {}", quoted(&aside, '`')), &[]).await {
-        Ok(_) => (format!("{}.", quoted(&aside, '`')), format!("the database {aside}")),
-        Err(error) if is_out_of_reach(&error) => old_prefix(ending),
-        Err(error) => return Err(error),
+    let (old, place) = if beside.is_none() {
+        old_prefix(ending)
+    } else {
+        match session.execute(&format!("CREATE DATABASE {}", quoted(&aside, '`')), &[]).await {
+            Ok(_) => (format!("{}.", quoted(&aside, '`')), format!("the database {aside}")),
+            Err(error) if is_out_of_reach(&error) => old_prefix(ending),
+            Err(error) => return Err(error),
+        }
     };
     let beside = beside.map(|name| quoted(name, '`'));
     let new = beside.as_ref().map_or_else(|| PREFIX.to_owned(), |name| format!("{name}."));

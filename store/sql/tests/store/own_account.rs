@@ -36,7 +36,7 @@ async fn account(base: &Base) -> Base {
 }
 
 /// Writes `value` to the key `a` by a server of its own, and returns what was there.
-async fn swap(base: &Base, value: &str) -> Option<String> {
+pub(crate) async fn swap(base: &Base, value: &str) -> Option<String> {
     let db = base.database().await;
     let clock = Arc::new(skiff_store::clock::SystemClock::default());
     let store = skiff_sql::SqlStore::open(db.clone(), Default::default(), clock).await.unwrap();
@@ -48,7 +48,7 @@ async fn swap(base: &Base, value: &str) -> Option<String> {
 }
 
 /// Writes a store with `a` = `value` beside that of `base`.
-async fn stage(base: &Base, value: &str) -> Replacement {
+pub(crate) async fn stage(base: &Base, value: &str) -> Replacement {
     let (source, folder) = (Base::new(Kind::Sqlite).await, tempfile::tempdir().unwrap());
     swap(&source, value).await;
     let reader = Reader::open(source.database().await, folder.path().join("replica")).await.unwrap();
@@ -67,7 +67,8 @@ async fn stage(base: &Base, value: &str) -> Replacement {
 async fn restores(base: Base) {
     swap(&base, "before").await;
     let place = stage(&base, "by the administrator").await.finish("etcd-old-0").await.unwrap();
-    assert!(place.starts_with("the schema") || place.starts_with("the database"), "{place}");
+    // MySQL has a binary log by default.
+    assert_eq!(place.starts_with("the same database"), base.kind() == Kind::MySql, "{place}");
     assert_eq!(swap(&base, "after").await.as_deref(), Some("by the administrator"));
 
     let own = account(&base).await;
