@@ -9,7 +9,7 @@ use crate::needs::Need;
 /// The user as whom it runs when we are root, for it refuses to be root.
 const USER: &str = "postgres";
 
-/// A PgBouncer in transaction mode.
+/// A PgBouncer in transaction mode, but for the database `statement_mode`, which is `postgres` in that mode.
 pub struct PgBouncer {
     folder: Scratch,
     /// Its port.
@@ -46,6 +46,8 @@ impl PgBouncer {
 fn write_settings(folder: &Scratch, port: u16, server: u16) {
     let settings = format!(
         "[databases]\n* = host=127.0.0.1 port={server} user=postgres password=postgres\n\
+         statement_mode = host=127.0.0.1 port={server} user=postgres password=postgres dbname=postgres \
+         pool_mode=statement\n\
          [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
          auth_type = any\npool_mode = transaction\nmax_client_conn = 500\ndefault_pool_size = 10\n"
     );
