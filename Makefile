@@ -113,6 +113,11 @@ consistency: quick $(if $(AS_ROOT),,runtime) ## Checks the store and a cluster u
 	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
 	@$(AS_ROOT) $(CARGO_TARGET_DIR)/quick/jepsen-tests $(if $(filter cluster,$(firstword $(ARGS))),,quick) $(ARGS)
 
+.PHONY: sql-failover
+sql-failover: deps-test $(if $(BINARY),,quick) runtime ## Fails PostgreSQL, MariaDB and Galera over, and measures the outage; ARGS="--help" for more.
+	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
+	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ $(if $(BINARY),--binary "$(BINARY)") $(ARGS)
+
 differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
 	@$(AS_ROOT) tests/differential/compare.sh $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 

@@ -33,8 +33,8 @@ skiff.node | skiff.network | skiff.addons) export RUST_TEST_THREADS="${RUST_TEST
 skiff.server | skiff.etcd | skiff.sql | skiff.uses | skiff-controllers.controllers | skiff-raft.cluster | skiff-raft.sockets)
     export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(nproc) + 2))}"
     ;;
-# Each of its tests has five nodes.
-jepsen-tests.whole_cluster) export RUST_TEST_THREADS=1 ;;
+# Each of their tests has five hosts or more.
+jepsen-tests.whole_cluster | jepsen-tests.sql_failover) export RUST_TEST_THREADS=1 ;;
 esac
 
 SKIFF_TEST_SKIPS="$(mktemp)"

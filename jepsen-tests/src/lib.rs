@@ -3,9 +3,10 @@
 //!
 //! [`history`] is what was done and answered, as a file that can be judged again; [`check`]
 //! judges it; [`report`] shows it to people. [`cluster`] has the history and the checkers of a whole
-//! Kubernetes cluster.
+//! Kubernetes cluster, and [`failover`] reads the outages from a run whose database failed over.
 
 pub mod check;
 pub mod cluster;
+pub mod failover;
 pub mod history;
 pub mod report;

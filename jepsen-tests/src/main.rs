@@ -26,6 +26,7 @@ fn main() -> ExitCode {
         Command::Cluster(options) => drive::cluster::run_seeds(&options),
         Command::CheckCluster { file, report } => drive::cluster::check_file(&file, report.as_deref()),
         Command::BenchFailover(options) => drive::cluster::bench(&options),
+        Command::SqlFailover(options) => drive::failover::run_seeds(&options),
         Command::List => {
             print!("{}", drive::list());
             Ok(true)

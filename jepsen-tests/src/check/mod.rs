@@ -1,6 +1,7 @@
 //! What a history shows.
 
 mod calls;
+mod failover;
 mod kind;
 mod leases;
 mod locks;
@@ -13,6 +14,7 @@ mod watch;
 mod watched;
 mod workloads;
 
+use crate::failover::is_asynchronous;
 use crate::history::History;
 
 pub use kind::Kind;
@@ -20,6 +22,13 @@ pub use verdict::{Anomaly, Verdict};
 
 /// Judges a history by everything that applies to it: what judged nothing is left out.
 pub fn check(history: &History) -> Vec<Verdict> {
+    if is_asynchronous(history) {
+        return vec![
+            failover::revisions(history),
+            failover::durability(history),
+            watch::check_streams(history),
+        ];
+    }
     let order = order::check(history);
     let leases = leases::all(history);
     let mut verdicts = vec![
@@ -29,6 +38,7 @@ pub fn check(history: &History) -> Vec<Verdict> {
         watch::check(history, &order),
         leases::check(history, &order, &leases),
         locks::check(history, &leases),
+        failover::durability(history),
     ];
     verdicts.extend(workloads::check(history));
     verdicts.insert(0, order.verdict);

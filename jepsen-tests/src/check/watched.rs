@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Body, Delivery, History, Request, Revision, Watch, within};
+use crate::history::{Body, Delivery, Event, History, Request, Revision, Watch, within};
 
 /// One watch and what came of it.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +29,10 @@ impl<'h> Watched<'h> {
             };
             Some(Self { index, request, deliveries, from })
         })
+    }
+
+    pub(crate) fn events(&self) -> impl Iterator<Item = &'h Event> + use<'h> {
+        self.deliveries.iter().flat_map(|delivery| &delivery.events)
     }
 
     /// Whether it asked for this key, and for changes of this sort.

@@ -1,10 +1,12 @@
 //! Runs: servers, clients and faults, from the first start to the last read.
 
+mod batch;
 mod call;
 pub(crate) mod cluster;
 mod database;
 mod decode;
 mod encode;
+pub(crate) mod failover;
 mod fleet;
 mod nemesis;
 mod options;
@@ -44,5 +46,10 @@ pub(crate) fn list() -> String {
     table("nemeses:", &mut nemesis::ALL.iter().map(|nemesis| (nemesis.name, nemesis.about)));
     let nemeses = cluster::nemeses();
     table("nemeses of `cluster`:", &mut nemeses.iter().map(|(name, about)| (name.as_str(), about.as_str())));
+    let nemeses = batch::describe::<failover::Nemesis>();
+    table(
+        "nemeses of `sql-failover`:",
+        &mut nemeses.iter().map(|(name, about)| (name.as_str(), about.as_str())),
+    );
     text
 }

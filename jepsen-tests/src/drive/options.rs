@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 
-use super::cluster;
 use super::plant::Plant;
 use super::target::Target;
+use super::{cluster, failover};
 
 /// Injects faults into stores that implement the etcd API, or into a whole cluster, and checks the client history for anomalies.
 #[derive(Debug, Parser)]
@@ -45,6 +45,8 @@ pub(crate) enum Command {
     },
     /// Measures how long each failure of one server stops agents, the virtual address and controllers. Needs root.
     BenchFailover(cluster::BenchOptions),
+    /// Fails PostgreSQL, MariaDB and Galera over below `skiff kine`, checks the history and measures the outage. Needs root.
+    SqlFailover(failover::Options),
     /// Lists targets, workloads and nemeses.
     List,
 }

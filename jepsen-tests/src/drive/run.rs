@@ -20,7 +20,7 @@ use super::reload::reload;
 use super::session::Session;
 use super::shared::Shared;
 use super::target::Target;
-use super::workload::keys;
+use super::workload::{Workload, keys};
 
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -65,7 +65,7 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     let mut scene =
         Scene { fleet, shared: shared.clone(), rng: Rng::derive(plan.seed, u64::MAX), compacted: base };
 
-    let clients = clients(plan, &shared).await?;
+    let clients = clients(plan.workload, plan.clients, plan.seed, &shared).await?;
     let witness = tokio::spawn(witness(
         Session::new(&shared, Rng::derive(plan.seed, u64::MAX - 1)),
         plan.workload.name,
@@ -84,7 +84,7 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     }
     raged?;
     if faults.is_empty() {
-        faults.extend(last_reads(plan, &shared).await);
+        faults.extend(last_reads(plan.workload.name, &shared).await);
         faults.extend(same_everywhere(&scene.fleet).await);
     }
     shared.complete();
@@ -92,7 +92,7 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
     if faults.is_empty() && matches!(plan.target, Target::Kine(_)) {
         match reload(&mut scene).await {
             Ok(()) => {
-                faults.extend(last_reads(plan, &shared).await);
+                faults.extend(last_reads(plan.workload.name, &shared).await);
                 faults.extend(same_everywhere(&scene.fleet).await);
             }
             Err(fault) => faults.push(format!("failed to reload the replicas: {fault}")),
@@ -117,7 +117,7 @@ pub(crate) async fn run(plan: &Plan, bridge: Option<Bridge>) -> Result<Ran, Faul
 }
 
 /// Removes what an earlier run left; answers the revision to begin from.
-async fn clean(endpoint: &str, workload: &str) -> Result<i64, Fault> {
+pub(super) async fn clean(endpoint: &str, workload: &str) -> Result<i64, Fault> {
     let client = Client::new(endpoint).with_deadline(PATIENCE);
     let all = keys(workload);
     let old = DeleteRangeRequest { key: all.key.into(), range_end: all.range_end.into(), prev_kv: false };
@@ -126,10 +126,14 @@ async fn clean(endpoint: &str, workload: &str) -> Result<i64, Fault> {
 }
 
 /// Starts the clients, after the first has made what they start from.
-async fn clients(plan: &Plan, shared: &Arc<Shared>) -> Result<Vec<JoinHandle<()>>, Fault> {
-    let client =
-        |number: u64| (Session::new(shared, Rng::derive(plan.seed, number)), (plan.workload.client)(number));
-    let (mut session, mut work) = client(u64::from(plan.clients));
+pub(super) async fn clients(
+    workload: &Workload,
+    count: u16,
+    seed: u64,
+    shared: &Arc<Shared>,
+) -> Result<Vec<JoinHandle<()>>, Fault> {
+    let client = |number: u64| (Session::new(shared, Rng::derive(seed, number)), (workload.client)(number));
+    let (mut session, mut work) = client(u64::from(count));
     let deadline = Instant::now() + HEALED;
     while !work.prepare(&mut session).await {
         if Instant::now() > deadline {
@@ -144,12 +148,12 @@ async fn clients(plan: &Plan, shared: &Arc<Shared>) -> Result<Vec<JoinHandle<()>
             }
         })
     };
-    Ok((0..u64::from(plan.clients)).map(start).collect())
+    Ok((0..u64::from(count)).map(start).collect())
 }
 
 /// Watches all keys of the workload from the beginning to the end, so that every revision is known to the
 /// checkers.
-async fn witness(mut session: Session, workload: &'static str) {
+pub(super) async fn witness(mut session: Session, workload: &'static str) {
     let all = keys(workload);
     let mut next = session.shared.base + 1;
     let mut give_up = None;
@@ -175,13 +179,13 @@ async fn witness(mut session: Session, workload: &'static str) {
 }
 
 /// Has every server read all keys; answers which could not.
-async fn last_reads(plan: &Plan, shared: &Arc<Shared>) -> Vec<String> {
+pub(super) async fn last_reads(workload: &str, shared: &Arc<Shared>) -> Vec<String> {
     let mut faults = Vec::new();
     for (at, endpoint) in shared.endpoints.iter().enumerate() {
         let mut session = Session::pinned(shared, at);
         let deadline = Instant::now() + HEALED;
         loop {
-            let all = Request::Kv(Action::Range(keys(plan.workload.name)));
+            let all = Request::Kv(Action::Range(keys(workload)));
             match session.call_within(all, HEALED / 4).await {
                 Outcome::Ok(_) => break,
                 Outcome::Failed(said) | Outcome::Unknown(said) if Instant::now() > deadline => {

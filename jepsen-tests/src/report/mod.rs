@@ -4,6 +4,7 @@
 mod anomaly;
 mod cluster;
 mod index;
+mod outage;
 mod page;
 mod series;
 mod summary;

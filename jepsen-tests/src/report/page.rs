@@ -1,7 +1,7 @@
 //! The page around the drawings.
 
 use super::series::Series;
-use super::{Report, anomaly, timeline};
+use super::{Report, anomaly, outage, timeline};
 use crate::check::Verdict;
 
 const STYLE: &str = include_str!("style.css");
@@ -48,6 +48,7 @@ pub(super) fn page(report: &Report<'_>) -> String {
              from before the request to after the response; the time axis is not to scale.</p>";
         page.extend(anomalies.into_iter().map(|it| anomaly::anomaly(it, history)));
     }
+    page += &outage::section(history, series.time);
     page += "<h2>Timeline</h2>";
     page += &timeline::timeline(history, &series);
     page += "<h2>Checkers</h2>";

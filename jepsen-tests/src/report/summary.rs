@@ -26,6 +26,7 @@ pub(super) fn summary(report: &Report<'_>) -> Value {
         "latency_seconds": latency.map(|[p50, p99]| json!({ "p50": p50.as_secs_f64(), "p99": p99.as_secs_f64() })),
         "operations": kinds,
         "nemeses": faults,
+        "outages": crate::failover::outages(history),
         "verdicts": report.verdicts,
         "faults": report.faults,
     })

@@ -2,6 +2,7 @@
 //! the same with one thing planted that cannot be, which it must find and name.
 
 mod cluster;
+mod failover;
 mod file;
 mod holds;
 mod model;

@@ -99,6 +99,10 @@ pub enum Need {
     Zsh,
     /// fish.
     Fish,
+    /// Patroni, with the system's PostgreSQL.
+    Patroni,
+    /// HAProxy.
+    HaProxy,
 }
 
 /// What is missing, with its remedy. A skipped test unwinds with it.

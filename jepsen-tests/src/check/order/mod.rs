@@ -15,7 +15,7 @@ mod gaps;
 mod replay;
 mod seen;
 mod state;
-mod time;
+pub(super) mod time;
 
 use std::collections::HashSet;
 

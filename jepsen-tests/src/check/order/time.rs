@@ -27,7 +27,7 @@ struct Span {
 
 /// Finds operations that came after others in time and before them in revisions. `found` are
 /// calls without an answer and the revisions they turned out to have.
-pub(super) fn check(history: &History, found: &[(usize, Revision)], verdict: &mut Verdict) {
+pub(crate) fn check(history: &History, found: &[(usize, Revision)], verdict: &mut Verdict) {
     let calls = Call::all(history).map(|call| {
         let sort = match (call.wrote(), call.may_be_stale()) {
             (true, _) => Sort::Write,

@@ -18,9 +18,19 @@ pub(super) fn check(history: &History, order: &Order<'_>) -> Verdict {
     let mut verdict = Verdict::new("watches");
     let compactions = content::Compactions::of(history);
     for watched in Watched::all(history) {
-        verdict.judged += watched.deliveries.iter().map(|delivery| delivery.events.len() as u64).sum::<u64>();
+        verdict.judged += watched.events().count() as u64;
         stream::check(&watched, &mut verdict);
         content::check(&watched, order, &compactions, &mut verdict);
+    }
+    verdict
+}
+
+/// Judges each watch by itself, in a history that has no single order of changes.
+pub(super) fn check_streams(history: &History) -> Verdict {
+    let mut verdict = Verdict::new("watches");
+    for watched in Watched::all(history) {
+        verdict.judged += watched.events().count() as u64;
+        stream::check(&watched, &mut verdict);
     }
     verdict
 }

@@ -2,18 +2,19 @@
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
-use skiff_test_support::{Fault, tools};
+use skiff_test_support::Fault;
 
 use super::nemesis::Nemesis;
+use crate::drive::batch::{self, seeds};
+pub(super) use crate::drive::batch::{name, names};
 use crate::drive::options::duration;
 use crate::drive::target::Database;
 
 /// The most faults of one run, whose history is kept in memory.
 pub(crate) const MAX_FAULTS: u64 = 30;
-const MAX_SEEDS: u64 = 10_000;
 
 /// The experiment.
 #[derive(Clone, Debug, Args)]
@@ -112,64 +113,21 @@ impl Datastore {
 
 impl Common {
     pub(super) fn binary(&self) -> Result<PathBuf, Fault> {
-        let binary = self.binary.clone().unwrap_or(std::env::current_exe()?.with_file_name("skiff"));
-        let missing =
-            |error| format!("{}: {error}: run `cargo build`, or specify --binary", binary.display());
-        Ok(binary.canonicalize().map_err(missing)?)
+        batch::binary(self.binary.clone())
     }
 
     /// Creates the directory for the results, which must be empty.
     pub(super) fn create_out(&self, label: &str) -> Result<PathBuf, Fault> {
-        let default = format!("jepsen/{label}-{}", SystemTime::UNIX_EPOCH.elapsed()?.as_millis());
-        let out = std::path::absolute(self.out.clone().unwrap_or(tools::build_dir().join(default)))?;
-        std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
-        if out.read_dir()?.next().is_some() {
-            return Err(format!("{} is not empty: specify a different --out", out.display()).into());
-        }
-        Ok(out)
+        batch::create_out(self.out.clone(), label)
     }
-}
-
-/// A value as it is written on the command line.
-pub(super) fn name(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-}
-
-/// Several of them.
-pub(super) fn names(values: &[impl ValueEnum]) -> String {
-    values.iter().map(name).collect::<Vec<_>>().join(",")
 }
 
 /// The name and description of each nemesis.
 pub(crate) fn nemeses() -> Vec<(String, String)> {
-    let describe =
-        |nemesis: &Nemesis| Some((name(nemesis), nemesis.to_possible_value()?.get_help()?.to_string()));
-    Nemesis::value_variants().iter().filter_map(describe).collect()
-}
-
-fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    match (first.parse::<u64>(), last.parse::<u64>()) {
-        (Ok(first), Ok(last)) if first <= last && last - first < MAX_SEEDS => Ok(first..=last),
-        _ => Err(format!("expected a number, or an ascending range of at most {MAX_SEEDS}, such as 1-20")),
-    }
+    batch::describe::<Nemesis>()
 }
 
 fn grace_period(text: &str) -> Result<Duration, String> {
     let period = duration(text)?;
     if (5..=60).contains(&period.as_secs()) { Ok(period) } else { Err("expected 5s to 60s".to_owned()) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seeds_are_one_or_a_range_that_is_not_empty() {
-        assert_eq!(seeds("7"), Ok(7..=7));
-        assert_eq!(seeds("1-20"), Ok(1..=20));
-        for text in ["", "2-1", "-1", "1-", "1-99999999"] {
-            assert!(seeds(text).is_err(), "{text}");
-        }
-    }
 }

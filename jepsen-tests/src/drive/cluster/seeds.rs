@@ -6,14 +6,14 @@ use std::time::Instant;
 
 use jepsen_tests::cluster::check::check;
 use jepsen_tests::cluster::history::{History, VERSION, seconds};
-use jepsen_tests::report::{self, ClusterReport, IndexRow};
-use parking_lot::Mutex;
+use jepsen_tests::report::ClusterReport;
 use skiff_test_support::{Fault, Rng};
 use skiff_testbed::require;
 
 use super::experiment;
 use super::fleet::check_machine;
 use super::options::{Datastore, Options, name};
+use crate::drive::batch;
 
 pub(super) const HISTORY: &str = "history.json";
 
@@ -28,38 +28,10 @@ pub(crate) fn run_seeds(options: &Options) -> Result<bool, Fault> {
     let fresh = Rng::seed_from_env("SKIFF_JEPSEN_SEED");
     let seeds = options.seeds.clone().unwrap_or(fresh..=fresh);
     let runs = seeds.flat_map(|seed| options.datastore.iter().map(move |datastore| (*datastore, seed)));
-    let (runs, results) = (Mutex::new(runs.enumerate()), Mutex::new(Vec::new()));
-    let next = || runs.lock().next();
-    std::thread::scope(|scope| {
-        for _ in 0..options.jobs {
-            scope.spawn(|| {
-                while let Some((index, (datastore, seed))) = next() {
-                    let label = format!("{}-{seed}", name(&datastore));
-                    // The testbed panics where a host cannot be set up.
-                    let passed =
-                        std::panic::catch_unwind(|| run_seed(options, datastore, seed, &out.join(&label)));
-                    let passed = passed.unwrap_or_else(|_| Err("the harness panicked".into()));
-                    let passed = passed.inspect_err(|error| println!("{label}: NO VERDICT: {error}")).ok();
-                    results.lock().push((index, label, passed));
-                }
-            });
-        }
-    });
-
-    let mut results = results.into_inner();
-    results.sort();
-    let rows = results.iter().map(|(_, label, passed)| IndexRow {
-        about: label.clone(),
-        passed: *passed == Some(true),
-        link: Some(format!("{label}/{}", report::PAGE)).filter(|link| out.join(link).exists()),
-    });
-    fs::write(out.join(report::PAGE), report::index(&rows.collect::<Vec<_>>()))?;
-    let [passed, failed, undecided] = [Some(true), Some(false), None]
-        .map(|kind| results.iter().filter(|(.., passed)| *passed == kind).count());
-    println!("{passed} passed, {failed} failed, {undecided} without a verdict");
-    println!("report: {}", out.join(report::PAGE).display());
-    require(undecided == 0 || (failed > 0 && options.plant.is_none()), "see the runs marked NO VERDICT")?;
-    Ok(failed == 0)
+    let runs = runs.map(|(datastore, seed)| (format!("{}-{seed}", name(&datastore)), (datastore, seed)));
+    batch::run(runs, options.jobs, &out, options.plant.is_some(), |(datastore, seed), out| {
+        run_seed(options, datastore, seed, out)
+    })
 }
 
 fn run_seed(options: &Options, datastore: Datastore, seed: u64, out: &Path) -> Result<bool, Fault> {
