@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use skiff_store::engine::rocks::RocksOptions;
 use skiff_store::mvcc::MvccConfig;
 use skiff_store::pb::etcdserverpb as pb;
 
@@ -23,8 +24,7 @@ pub struct SqlConfig {
     pub max_waiting: usize,
     /// Time a token lives after its last use.
     pub token_ttl: Duration,
-    /// Where the replica is kept, in a subfolder `replica` that is deleted at
-    /// each start and end; in memory without.
+    /// Where the replica is kept, in a subdirectory `replica` that the next start resumes from; in memory without.
     pub replica_dir: Option<PathBuf>,
     /// Repair what is found wrong with the schema, instead of refusing it.
     pub migrate_schema: bool,
@@ -34,6 +34,16 @@ pub struct SqlConfig {
     pub max_log_bytes: i64,
     /// Revisions that one step of compaction looks at.
     pub compaction_batch: i64,
+}
+
+/// Further settings, for [`SqlStore::open_with`](crate::SqlStore::open_with).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// Of a replica on disk.
+    pub rocks: RocksOptions,
+    /// Stop serving when the database has lost any commit, and not only when it is far behind.
+    pub stop_on_lost_commits: bool,
 }
 
 impl Default for SqlConfig {

@@ -6,7 +6,7 @@
 //! The database is the log, and it is where everything durable lives. Each
 //! server holds a *replica*: the same state machine
 //! ([`Mvcc`](skiff_store::mvcc::Mvcc)) that the Raft store drives, filled from
-//! the tables when it starts and thrown away when it stops. So reads, watches,
+//! the tables, and disposable. So reads, watches,
 //! transactions, leases, users and hashes are etcd's to the letter, and never
 //! cost the database a query of their own but the one below.
 //!
@@ -43,5 +43,6 @@ mod metrics;
 mod store;
 pub mod transfer;
 
-pub use config::SqlConfig;
+pub use self::core::failover::LostCommits;
+pub use config::{SqlConfig, StoreOptions};
 pub use store::SqlStore;

@@ -15,6 +15,9 @@ pub(crate) struct Metrics {
     pub(crate) reloads: IntCounter,
     pub(crate) adopted: IntCounter,
     pub(crate) reachable: IntGauge,
+    pub(crate) primary_changes: IntCounter,
+    pub(crate) lost_revisions: IntGauge,
+    pub(crate) lost_at: IntGauge,
 }
 
 /// All of them, registered on first use.
@@ -49,14 +52,27 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
         "skiff_sql_adopted_rows_total",
         "Total number of rows adopted from other programs",
     )),
-    reachable: registered(
-        IntGauge::new(
-            "skiff_sql_database_reachable",
-            "Whether the database is reachable. 1 if it is, 0 otherwise",
-        )
-        .expect("a valid metric"),
-    ),
+    reachable: registered(gauge(
+        "skiff_sql_database_reachable",
+        "Whether the database is reachable. 1 if it is, 0 otherwise",
+    )),
+    primary_changes: registered(counter(
+        "skiff_sql_primary_changes_total",
+        "Total number of times that all connections moved to another or a restarted primary",
+    )),
+    lost_revisions: registered(gauge(
+        "skiff_sql_last_loss_revisions",
+        "Number of served revisions that the database lost when it last lost commits",
+    )),
+    lost_at: registered(gauge(
+        "skiff_sql_last_loss_timestamp_seconds",
+        "When the store last went on after lost commits, in seconds since 1970. 0 if it never did",
+    )),
 });
+
+fn gauge(name: &str, help: &str) -> IntGauge {
+    IntGauge::new(name, help).expect("a valid metric")
+}
 
 fn counter(name: &str, help: &str) -> IntCounter {
     IntCounter::new(name, help).expect("a valid metric")

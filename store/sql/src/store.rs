@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
@@ -22,12 +23,15 @@ use skiff_store::{ApiError, Error, NodeError, Result};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use crate::config::SqlConfig;
+use crate::LostCommits;
+use crate::config::{SqlConfig, StoreOptions};
 use crate::core::{self, Core, TERM, TimeLeft, Work, blocking};
 use crate::db::Database;
 
 /// About how many bytes one piece of a large range holds.
 const PIECE_BYTES: usize = 256 << 10;
+/// How long a physical compaction is waited for. Its time grows with the history, so that of a request is too short.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A store over an SQL database. [`SqlStore::stop`] ends it in order.
 pub struct SqlStore {
@@ -47,10 +51,23 @@ impl SqlStore {
         config: SqlConfig,
         clock: Arc<dyn Clock>,
     ) -> BoxFuture<'static, Result<Arc<Self>>> {
+        Self::open_with(db, config, StoreOptions::default(), clock)
+    }
+
+    /// As [`SqlStore::open`], with further settings.
+    ///
+    /// # Errors
+    /// As [`SqlStore::open`].
+    pub fn open_with(
+        db: Arc<dyn Database>,
+        config: SqlConfig,
+        options: StoreOptions,
+        clock: Arc<dyn Clock>,
+    ) -> BoxFuture<'static, Result<Arc<Self>>> {
         // Boxed, so that all this is compiled here, and not once more wherever a store is opened.
         async move {
             let (stop, stopping) = watch::channel(false);
-            let (parts, queues) = core::open(db, config, clock, stopping).await?;
+            let (parts, queues) = core::open(db, config, options, clock, stopping).await?;
             let core = Arc::new(parts);
             let mut tasks = JoinSet::new();
             core::spawn(&core, queues, &mut tasks);
@@ -59,14 +76,20 @@ impl SqlStore {
         .boxed()
     }
 
+    /// The losses that the database has on record, oldest first. All servers report the same.
+    pub fn lost_commits(&self) -> watch::Receiver<Vec<LostCommits>> {
+        self.core.lost_commits.subscribe()
+    }
+
     /// Ends all work and the connections to the database. What was acknowledged
-    /// is in the database; nothing else is to be saved.
+    /// is in the database; a replica on disk is flushed for the next start.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
         self.core.mvcc.close_watches(NodeError::Stopped.into());
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         while tasks.join_next().await.is_some() {}
         self.core.db.close().await;
+        core::replica_disk::suspend(&self.core).await;
     }
 
     async fn propose(&self, caller: Option<&Caller>, op: Op) -> Result<WriteReply> {
@@ -144,11 +167,12 @@ impl SqlStore {
     async fn until_compacted(&self, revision: i64) -> Result<()> {
         let core = &self.core;
         let mut compacted = core.compacted.subscribe();
-        core.in_time(async {
-            let done = compacted.wait_for(|done| *done >= revision).await;
-            done.map(drop).map_err(|_| NodeError::Stopped.into())
-        })
-        .await
+        let done = core.until_stop(compacted.wait_for(|done| *done >= revision));
+        match tokio::time::timeout(COMPACTION_TIMEOUT, done).await {
+            Ok(Some(Ok(_))) => Ok(()),
+            Ok(_) => Err(NodeError::Stopped.into()),
+            Err(_) => Err(core.health.timeout_error()),
+        }
     }
 }
 
@@ -259,6 +283,10 @@ impl Store for SqlStore {
 
     fn storage_fault(&self) -> Option<String> {
         self.core.health.storage_fault()
+    }
+
+    fn write_fault(&self) -> Option<String> {
+        self.core.health.write_fault()
     }
 
     fn vitals(&self) -> Vitals {

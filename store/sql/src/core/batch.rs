@@ -48,11 +48,7 @@ impl Batch<'_> {
             write_leases(session, dialect, &outcome.leases).await?;
         }
         if prepared.compact_revision() > self.compacted_before {
-            // A kine beside us may be further already.
-            let sql = "UPDATE kine SET prev_revision = ? WHERE name = ? AND prev_revision < ?";
-            let (name, compacted) =
-                (Value::Text(names::COMPACT_ROW.to_owned()), Value::Int(prepared.compact_revision()));
-            session.execute(sql, &[compacted.clone(), name, compacted]).await?;
+            mark_compacted(session, prepared.compact_revision()).await?;
         }
         let step = Step {
             index: self.index,
@@ -63,6 +59,13 @@ impl Batch<'_> {
         };
         advance(session, dialect, step).await
     }
+}
+
+/// Raises the compacted revision in kine's own row. A kine beside us may be further already.
+pub(super) async fn mark_compacted(session: &mut dyn Session, revision: i64) -> Result<(), DbError> {
+    let sql = "UPDATE kine SET prev_revision = ? WHERE name = ? AND prev_revision < ?";
+    let name = Value::Text(names::COMPACT_ROW.to_owned());
+    session.execute(sql, &[Value::Int(revision), name, Value::Int(revision)]).await.map(drop)
 }
 
 /// A step of the log.

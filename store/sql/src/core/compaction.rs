@@ -20,8 +20,8 @@ use skiff_store::mvcc::Unreadable;
 
 use super::failure::Failure;
 use super::shrink::Postponed;
-use super::{Core, blocking, replica, rows, schema, space, statements};
-use crate::db::{DbError, DbErrorKind, Dialect, Session, Value};
+use super::{Core, blocking, head, log, progress, rows, schema, space, statements};
+use crate::db::{DbError, Dialect, Session, Value};
 use crate::metrics::METRICS;
 
 /// How often a compaction is looked for.
@@ -36,7 +36,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut postponed: Option<Postponed> = None;
     while core.sleep(TICK).await {
         let target = core.mvcc.compact_revision();
-        if target <= 0 || target == looked_at {
+        if target <= 0 || core.health.check().is_err() || target == looked_at {
             if let Some(due) = postponed.take_if(|postponed| postponed.is_due()) {
                 postponed = space::resume(&core, due).await;
             }
@@ -69,12 +69,25 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// Returns what is left to do of giving the space back.
 async fn compact(core: &Arc<Core>, target: i64) -> Result<Option<Postponed>, Failure> {
     let mut session = core.db.session().await?;
-    ensure_progress(session.as_mut()).await?;
+    head::last_served_index(core, session.as_mut()).await?.ok_or(Failure::Behind)?;
+    progress::ensure(session.as_mut(), &Value::Text(schema::COMPACTED.to_owned())).await?;
     loop {
         if *core.stop.borrow() {
             return Ok(None);
         }
+        let position = {
+            // The position is updated after the replica, under this lock.
+            let _replica = core.replica.lock().await;
+            core.position.borrow().clone()
+        };
         session.begin().await?;
+        // After a failover, a version that the replica has as replaced may be the database's newest.
+        if log::writer_of(session.as_mut(), position.index).await? != position.writer
+            || head::last_served_index(core, session.as_mut()).await?.is_none()
+        {
+            session.rollback().await?;
+            return Err(Failure::Behind);
+        }
         let done = locked_progress(core, session.as_mut()).await?;
         if done >= target {
             session.rollback().await?;
@@ -84,7 +97,7 @@ async fn compact(core: &Arc<Core>, target: i64) -> Result<Option<Postponed>, Fai
             // A failover or a crash of the database lost steps whose changes the replica has dropped.
             session.rollback().await?;
             tracing::warn!(done, "the database has lost part of a compaction; reloading the replica");
-            replica::refill(core).await?;
+            core.replica.lock().await.reload(core).await?;
             continue;
         }
         let through = end_of_step(core, session.as_mut(), done).await?.map_or(target, |id| id.min(target));
@@ -121,18 +134,6 @@ async fn compact_replica(core: &Arc<Core>, target: i64) -> Result<()> {
         if !blocking(move || mvcc.compact_step()).await? {
             return Ok(());
         }
-    }
-}
-
-async fn ensure_progress(session: &mut dyn Session) -> Result<(), DbError> {
-    let name = [Value::Text(schema::COMPACTED.to_owned())];
-    if !session.query("SELECT value FROM skiff_progress WHERE name = ?", &name).await?.is_empty() {
-        return Ok(());
-    }
-    match session.execute("INSERT INTO skiff_progress (name, value) VALUES (?, 0)", &name).await {
-        // Another server was faster, and its progress stays.
-        Err(error) if error.kind() == DbErrorKind::UniqueViolation => Ok(()),
-        inserted => inserted.map(drop),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Commits that were not answered: whether they happened is asked of the log,
 //! under the lock of the head, so that a commit that is still under way has
-//! ended. An [optimistic](super::optimistic) one may not have taken the lock yet, and is fenced off.
+//! ended. One that is [optimistic](super::optimistic), or on another node of a cluster, may not have taken that lock,
+//! so an entry that is not found is fenced off. One that is found is acknowledged once the replica has it, and so after
+//! it was [confirmed](super::confirm).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +15,10 @@ use super::batch::{Step, advance};
 use super::failure::Failure;
 use super::head::{Head, lock_head};
 use super::jobs::{Batched, Job};
-use super::replica::{follow, refill};
+use super::replica::recover;
 use super::writer::{apply, transaction_name};
 use super::{Core, log};
-use crate::db::{DbError, DbErrorKind, Session};
+use crate::db::{DbError, Session};
 
 /// Pause after the replica could not be filled anew.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
@@ -33,8 +35,6 @@ pub(crate) struct InDoubt {
     pub(crate) writer: String,
     /// Who waits for it.
     pub(crate) batched: Batched,
-    /// It was sent without the lock of the head, so it may yet arrive.
-    pub(crate) optimistic: bool,
 }
 
 enum Verdict {
@@ -47,9 +47,9 @@ impl InDoubt {
     /// Finds out whether the commit happened, and answers then; otherwise gives
     /// back the jobs, which are to be done again.
     pub(crate) async fn resolve(self, core: &Arc<Core>) -> Vec<Job> {
-        let InDoubt { error, prepared, index, writer, batched, optimistic } = self;
+        let InDoubt { error, prepared, index, writer, batched } = self;
         tracing::warn!(%error, index, "the outcome of a commit is unknown; checking the log");
-        core.health.write_failed();
+        core.health.write_failed(&error);
         let mut pause = core.health.failed(&error);
         loop {
             if !core.sleep(pause).await {
@@ -59,7 +59,7 @@ impl InDoubt {
             if !batched.is_wanted() {
                 return Vec::new();
             }
-            match was_committed(core, index, &writer, optimistic).await {
+            match was_committed(core, index, &writer).await {
                 Ok(Verdict::Committed) => {
                     batched.answer(prepared.into_outcomes());
                     return Vec::new();
@@ -70,13 +70,11 @@ impl InDoubt {
                     return Vec::new();
                 }
                 Err(Failure::Database(error)) => pause = core.health.failed(&error),
-                Err(Failure::Busy) => {
-                    let followed = core.until_stop(follow_now(core)).await;
-                    pause = if matches!(followed, Some(Err(_))) { RELOAD_PAUSE } else { Duration::ZERO };
-                }
-                Err(Failure::Behind) => {
-                    let filled = core.until_stop(refill(core)).await;
-                    pause = if matches!(filled, Some(Err(_))) { RELOAD_PAUSE } else { Duration::ZERO };
+                Err(Failure::Busy | Failure::Behind) => {
+                    pause = match core.until_stop(recover(core)).await {
+                        Some(Err(_)) => RELOAD_PAUSE,
+                        _ => Duration::ZERO,
+                    };
                 }
                 Err(_) => {
                     batched.refuse(&NodeError::TimeoutConnectionLost.into());
@@ -87,18 +85,9 @@ impl InDoubt {
     }
 }
 
-async fn follow_now(core: &Core) -> Result<(), Failure> {
-    follow(core, core.db.session().await?.as_mut()).await
-}
-
-async fn was_committed(
-    core: &Arc<Core>,
-    index: u64,
-    writer: &str,
-    optimistic: bool,
-) -> Result<Verdict, Failure> {
-    let mut session = core.db.session().await?;
-    session.begin().await?;
+async fn was_committed(core: &Arc<Core>, index: u64, writer: &str) -> Result<Verdict, Failure> {
+    let mut session = core.session().await?;
+    session.begin_short().await?;
     let head = lock_head(session.as_mut(), core.db.dialect()).await?;
     let verdict = if head.index < index {
         Verdict::Not
@@ -106,24 +95,19 @@ async fn was_committed(
         match log::writer_of(session.as_mut(), index).await? {
             Some(found) if found == writer => Verdict::Committed,
             Some(_) => Verdict::Not,
+            // The log is pruned from its start, so this index was left out after a failover.
+            None if log::begins_before(session.as_mut(), index).await? => Verdict::Not,
             None => Verdict::Forgotten,
         }
     };
-    if head.may_lag && !matches!(verdict, Verdict::Committed) {
-        let text = "the connected database server is read-only and may not have the latest commits yet";
-        return Err(DbError::new(DbErrorKind::ReadOnly, text).into());
-    }
-    if optimistic && head.index + 1 == index {
+    // No verdict counts from a database that contradicts the replica, and whoever is answered reads what it wrote.
+    core.lock_replica_briefly(&head).await?.catch_up(core, session.as_mut(), &head).await?;
+    if head.index + 1 == index {
         fence(core, session.as_mut(), &head).await?;
         core.health.answered();
         return Ok(Verdict::Not);
     }
     core.health.answered();
-    if matches!(verdict, Verdict::Committed) {
-        // Whoever is answered reads what it wrote.
-        let mut replica = core.lock_replica_briefly(&head).await?;
-        replica.catch_up(core, session.as_mut(), &head).await?;
-    }
     session.rollback().await?;
     Ok(verdict)
 }

@@ -3,6 +3,7 @@
 use skiff_store::Error;
 
 use super::doubt::InDoubt;
+use super::failover::Refusal;
 use crate::db::{DbError, DbErrorKind};
 
 /// Why an attempt failed.
@@ -15,8 +16,10 @@ pub(crate) enum Failure {
     Again,
     /// Nothing happened; the replica is being filled, or far behind.
     Busy,
-    /// The log does not reach back to the replica's position.
+    /// The log does not reach back to the replica's position, or the database has failed over.
     Behind,
+    /// The store must not go on with this database.
+    Refused(Refusal),
     /// The commit may have happened.
     Unknown(Box<InDoubt>),
 }
@@ -29,6 +32,26 @@ impl Failure {
             Failure::Database(error) => error.kind() == DbErrorKind::UniqueViolation,
             _ => false,
         }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Database(error) => super::store_error(&error),
+            Failure::Store(error) => error,
+            Failure::Refused(refusal) => refusal.into(),
+            Failure::Unknown(doubt) => super::store_error(&doubt.error),
+            Failure::Again | Failure::Busy | Failure::Behind => {
+                Error::Unavailable("the replica is behind the datastore".to_owned())
+            }
+        }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Failure::Refused(refusal)
     }
 }
 

@@ -49,7 +49,8 @@ async fn news(session: &mut dyn Session, head: &Head, stored: &StoredState) -> R
     Ok((compacted > known && compacted <= bound).then_some(compacted))
 }
 
-async fn stored(session: &mut dyn Session) -> Result<StoredState, DbError> {
+/// The state's own record.
+pub(super) async fn stored(session: &mut dyn Session) -> Result<StoredState, DbError> {
     let rows = session.query("SELECT state FROM skiff_head WHERE id = 1", &[]).await?;
     let row = rows
         .first()
@@ -69,6 +70,9 @@ pub(crate) async fn note(db: &dyn Database) -> Result<(), DbError> {
     }
     session.begin().await?;
     let head = lock_head(session.as_mut(), db.dialect()).await?;
+    if !head.is_recorded() {
+        return session.rollback().await;
+    }
     let stored = stored(session.as_mut()).await?;
     match news(session.as_mut(), &head, &stored).await? {
         None => session.rollback().await,
@@ -115,7 +119,7 @@ async fn jump(
 }
 
 /// Writes the entry, and commits.
-async fn advance(
+pub(super) async fn advance(
     session: &mut dyn Session,
     db: &dyn Database,
     index: u64,

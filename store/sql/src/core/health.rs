@@ -31,11 +31,19 @@ struct State {
     failures: u32,
     /// Since when nothing could be written; reads may go on.
     writes_failing_since: Option<Instant>,
+    last_write_error: String,
     grace_until: Option<Instant>,
     last_error: Option<String>,
     fatal: Option<Error>,
     /// Why the replica's engine has stopped, while no other can be filled.
     replica_fault: Option<String>,
+}
+
+impl State {
+    fn write_fault(&self) -> Option<String> {
+        let lasts = self.writes_failing_since.is_some_and(|since| since.elapsed() >= HICCUP);
+        lasts.then(|| format!("the datastore is refusing writes: {}", self.last_write_error))
+    }
 }
 
 impl DatabaseHealth {
@@ -52,7 +60,7 @@ impl DatabaseHealth {
     /// Notes that the database answered.
     pub(crate) fn answered(&self) {
         let mut state = self.state.lock();
-        let Some(since) = state.failing_since.take() else { return };
+        let Some(since) = state.failing_since.take().filter(|_| state.fatal.is_none()) else { return };
         let outage = since.elapsed();
         state.failures = 0;
         state.last_error = None;
@@ -66,7 +74,7 @@ impl DatabaseHealth {
         self.lead(self.member);
     }
 
-    /// Notes that something was written.
+    /// Notes that an entry was committed.
     pub(crate) fn written(&self) {
         self.answered();
         let mut state = self.state.lock();
@@ -78,8 +86,24 @@ impl DatabaseHealth {
     }
 
     /// Notes that nothing can be written: leases cannot be renewed either.
-    pub(crate) fn write_failed(&self) {
-        self.state.lock().writes_failing_since.get_or_insert_with(Instant::now);
+    pub(crate) fn write_failed(&self, error: &DbError) {
+        let mut state = self.state.lock();
+        state.last_write_error = error.to_string();
+        if state.writes_failing_since.is_none() {
+            state.writes_failing_since = Some(Instant::now());
+            drop(state);
+            tracing::warn!(%error, "a write to the datastore failed");
+        }
+    }
+
+    /// True from a failed write until an entry is committed.
+    pub(crate) fn writes_are_failing(&self) -> bool {
+        self.state.lock().writes_failing_since.is_some()
+    }
+
+    /// As [`skiff_store::Store::write_fault`].
+    pub(crate) fn write_fault(&self) -> Option<String> {
+        self.state.lock().write_fault()
     }
 
     /// True where the database answers again and nobody has tried to write yet.
@@ -156,8 +180,7 @@ impl DatabaseHealth {
         let state = self.state.lock();
         let fatal = state.fatal.as_ref().map(ToString::to_string);
         let failing = state.last_error.as_ref().map(|error| format!("the datastore is failing: {error}"));
-        let unwritable = state.writes_failing_since.filter(|since| since.elapsed() >= HICCUP);
-        let failing = failing.or(unwritable.map(|_| "the datastore is refusing writes".to_owned()));
+        let failing = failing.or_else(|| state.write_fault());
         fatal.into_iter().chain(state.replica_fault.clone()).chain(failing).collect()
     }
 

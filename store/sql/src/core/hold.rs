@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use super::head::read_head;
+use super::head::read_primary;
 use crate::db::{Database, DbError, Dialect, Session, Value};
 
 /// Begins the names of these rows: `hold/<index>/<whose>`.
@@ -33,7 +33,7 @@ impl Hold {
     /// The database failed.
     pub(crate) async fn take(db: &Arc<dyn Database>) -> Result<Self, DbError> {
         let mut session = db.session().await?;
-        let head = read_head(session.as_mut(), db.dialect()).await?;
+        let head = read_primary(session.as_mut(), db.dialect()).await?;
         let name = format!("{PREFIX}{}/{:016x}", head.index, rand::random::<u64>());
         let sql = format!(
             "INSERT INTO skiff_progress (name, value) VALUES (?, {} + {})",

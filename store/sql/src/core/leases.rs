@@ -70,7 +70,7 @@ pub(crate) async fn run_renewals(core: Arc<Core>, mut queue: mpsc::Receiver<Rene
             let ids: Vec<i64> = renewals.iter().map(|(id, _)| *id).collect();
             match renew(&core, &mut session, ids).await {
                 Ok(ttls) => {
-                    core.health.written();
+                    core.health.answered();
                     for (id, reply) in renewals.drain(..) {
                         let _ = reply.send(Ok(ttls.get(&id).copied().unwrap_or(0)));
                     }
@@ -80,7 +80,7 @@ pub(crate) async fn run_renewals(core: Arc<Core>, mut queue: mpsc::Receiver<Rene
                     let pause = match error.kind() {
                         DbErrorKind::Retry => Duration::from_millis(5),
                         _ => {
-                            core.health.write_failed();
+                            core.health.write_failed(&error);
                             core.health.failed(&error)
                         }
                     };
@@ -103,7 +103,7 @@ async fn renew(
     mut ids: Vec<i64>,
 ) -> Result<HashMap<i64, i64>, DbError> {
     if session.is_none() {
-        *session = Some(core.db.session().await?);
+        *session = Some(core.session().await?);
     }
     let session = session.as_deref_mut().expect("just opened");
     // In one order everywhere, so that servers do not wait for each other in a circle.
@@ -144,7 +144,7 @@ impl TimeLeft {
     /// The database failed.
     pub(crate) async fn of(core: &Core, id: i64) -> Result<Option<i64>> {
         let read = async {
-            let mut session = core.db.session().await?;
+            let mut session = core.session().await?;
             let now = core.db.dialect().now_millis();
             let sql = format!("SELECT expires_at - {now} FROM skiff_lease WHERE id = ?");
             let rows = session.query(&sql, &[Value::Int(id)]).await?;
@@ -160,7 +160,7 @@ pub(crate) async fn run_expiry(core: Arc<Core>) {
     while core.sleep(TICK).await {
         // Where nothing was written since an outage this is what tries.
         let trial = core.health.writes_unproven();
-        if core.health.in_grace() && !trial {
+        if core.health.in_grace() && !trial || core.health.check().is_err() {
             continue;
         }
         match any_expired(&core).await.map(|expired| expired || trial) {
@@ -171,6 +171,8 @@ pub(crate) async fn run_expiry(core: Arc<Core>) {
                 }
                 match core.until_stop(answer).await {
                     None => return,
+                    // The writer has reported it.
+                    Some(Ok(Err(_))) if trial => {}
                     Some(Ok(Err(error))) if !matches!(error, Error::Api(ApiError::LeaseNotFound)) => {
                         tracing::warn!(%error, "failed to revoke expired leases");
                     }
@@ -190,7 +192,7 @@ pub(crate) async fn run_expiry(core: Arc<Core>) {
 /// Whether a lease is over by a clock that can be relied on. Where it cannot, the
 /// leases get their time.
 async fn any_expired(core: &Core) -> Result<bool, DbError> {
-    let mut session = core.db.session().await?;
+    let mut session = core.session().await?;
     let now = core.db.dialect().now_millis();
     if !look(core, session.as_mut()).await? {
         session.execute(&format!("UPDATE skiff_lease SET expires_at = {now} + ttl_ms"), &[]).await?;

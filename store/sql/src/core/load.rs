@@ -10,6 +10,10 @@ use skiff_store::mvcc::{Filler, Version};
 use skiff_store::pb::mvccpb::KeyValue;
 use skiff_store::{Error, Result};
 
+use super::confirm::confirm;
+use super::engines::{Engines, is_disk_full};
+use super::failover::{self, Accept, Position};
+use super::failure::Failure;
 use super::hold::Hold;
 use super::tail::Tail;
 use super::{foreign, names, schema, store_error};
@@ -22,16 +26,44 @@ const ATTEMPTS: u32 = 20;
 /// How often progress is told.
 const REPORT: Duration = Duration::from_secs(3);
 
-/// Fills an empty engine. What is answered keeps the log from being pruned, for as
-/// long as the replica is behind it.
+/// Fills a new engine for a server that has served `seen`; in memory if the disk is full. The returned hold keeps the
+/// log from being pruned while the replica is behind it.
 ///
 /// # Errors
-/// The database failed; its rows contradict each other; faults of the engine.
-pub(crate) async fn load(db: &Arc<dyn Database>, engine: Arc<dyn Engine>) -> Result<(Loaded, Option<Hold>)> {
+/// The database failed; its rows contradict each other; faults of the engine; as [`failover::check_reconciled`].
+pub(crate) async fn load(
+    db: &Arc<dyn Database>,
+    engines: &mut Engines,
+    seen: &Position,
+    accept: Accept,
+) -> Result<(Arc<dyn Engine>, Loaded, Option<Hold>), Failure> {
     // Without it filling goes well all the same, if it is quick enough.
     let hold = Hold::take(db).await;
     let hold = hold.inspect_err(|error| tracing::warn!(%error, "failed to set the log retention hold")).ok();
-    fill(snapshot(db.as_ref()).await?, engine).await.map(|loaded| (loaded, hold))
+    let (engine, loaded) = match load_into(db.as_ref(), engines.making(false), seen, accept).await {
+        Err(Failure::Store(error)) if is_disk_full(&error) => {
+            tracing::warn!(%error, "the replica's disk is full; keeping the replica in memory until a restart");
+            load_into(db.as_ref(), engines.making(true), seen, accept).await?
+        }
+        loaded => loaded?,
+    };
+    Ok((engine, loaded, hold))
+}
+
+async fn load_into(
+    db: &dyn Database,
+    make: impl FnOnce() -> Result<Arc<dyn Engine>> + Send + 'static,
+    seen: &Position,
+    accept: Accept,
+) -> Result<(Arc<dyn Engine>, Loaded), Failure> {
+    let engine = super::blocking(make).await?;
+    let mut session = snapshot(db).await?;
+    let head = failover::check_reconciled(session.as_mut(), db.dialect(), seen, accept).await?;
+    if head.primary.is_synchronous {
+        confirm(db.session().await?.as_mut(), db.dialect(), head.index, head.writer.as_deref()).await?;
+    }
+    let loaded = fill(session, engine.clone()).await?;
+    Ok((engine, Loaded { primary: head.primary.id, ..loaded }))
 }
 
 /// As [`load`], for one who must not write into the database.
@@ -67,6 +99,8 @@ pub(crate) struct Loaded {
     pub(crate) revision: i64,
     /// The transaction that wrote the last entry, where that is still there.
     writer: Option<String>,
+    /// The ID of the primary that [`load`] read from.
+    pub(crate) primary: i64,
 }
 
 impl Loaded {
@@ -141,7 +175,7 @@ impl<'a> Loader<'a> {
         self.extra_rows(&mut |version| filler.version(version)).await?;
         let seconds = self.begun.elapsed().as_secs_f64();
         tracing::info!(rows = self.count, revision = self.revision, seconds, "loaded the replica");
-        let loaded = Loaded { index, revision: self.revision, writer };
+        let loaded = Loaded { index, revision: self.revision, writer, primary: 0 };
         super::blocking(move || filler.finish()).await.map(|()| loaded)
     }
 

@@ -15,14 +15,19 @@ pub(crate) fn entry(index: u64, commands: CommandBatch) -> Entry {
     Entry { term: TERM, index, position: Bytes::new(), commands: commands.commands }
 }
 
-/// Entries from `from` on, in order, up to `limit`, each with its writer. All are durable.
+/// Entries from `from` on, in order, up to `limit` or a gap, each with its writer. All are on the database's disk.
 pub(crate) async fn read(
     session: &mut dyn Session,
     from: u64,
     limit: usize,
 ) -> Result<Vec<(Entry, String)>, DbError> {
     let sql = format!("SELECT idx, entry, writer FROM skiff_log WHERE idx >= ? ORDER BY idx LIMIT {limit}");
-    let rows = session.query(&sql, &[Value::Int(from as i64)]).await?;
+    let mut rows = session.query(&sql, &[Value::Int(from as i64)]).await?;
+    // The entry after a gap stands for a state that must be loaded.
+    let indexes = rows.iter().map(|row| row.int(0)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(last) = indexes.windows(2).position(|pair| pair[0] + 1 != pair[1]) {
+        rows.truncate(last + 1);
+    }
     if let Some(last) = rows.last() {
         session.wait_until_durable(last.text(2)?).await?;
     }
@@ -42,6 +47,12 @@ pub(crate) async fn writer_of(session: &mut dyn Session, index: u64) -> Result<O
     let sql = "SELECT writer FROM skiff_log WHERE idx = ?";
     let rows = session.query(sql, &[Value::Int(index as i64)]).await?;
     rows.first().map(|row| Ok(row.text(0)?.to_owned())).transpose()
+}
+
+/// Whether the log has an entry before `index`.
+pub(crate) async fn begins_before(session: &mut dyn Session, index: u64) -> Result<bool, DbError> {
+    let sql = "SELECT idx FROM skiff_log WHERE idx < ? LIMIT 1";
+    Ok(!session.query(sql, &[Value::Int(index as i64)]).await?.is_empty())
 }
 
 /// Commits the transaction that wrote an entry.

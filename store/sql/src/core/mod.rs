@@ -3,8 +3,11 @@
 pub(crate) mod adopt;
 pub(crate) mod batch;
 mod compaction;
+mod confirm;
 mod db_clock;
 mod doubt;
+mod engines;
+pub(crate) mod failover;
 mod failure;
 pub(crate) mod foreign;
 mod generators;
@@ -19,11 +22,14 @@ pub(crate) mod log;
 pub(crate) mod names;
 mod open;
 mod optimistic;
+mod position_file;
+mod preflight;
+mod progress;
 mod pruning;
 mod reads;
 pub(crate) mod repair;
 mod replica;
-mod replica_disk;
+pub(crate) mod replica_disk;
 mod reserved_ids;
 mod resurrected;
 pub(crate) mod rows;
@@ -35,11 +41,12 @@ mod supervise;
 mod sync;
 pub(crate) mod tail;
 mod takeover;
+mod turn;
 mod writer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use skiff_store::auth::SimpleTokens;
 use skiff_store::clock::Clock;
@@ -49,6 +56,7 @@ use skiff_store::{ApiError, Error, NodeError, Result};
 use tokio::sync::{MutexGuard, watch};
 
 pub(crate) use self::db_clock::DbClock;
+pub(crate) use self::engines::Engines;
 pub(crate) use self::head::read_head;
 pub(crate) use self::health::DatabaseHealth;
 pub(crate) use self::jobs::{Job, Work};
@@ -56,18 +64,22 @@ pub(crate) use self::leases::{KeepAlives, TimeLeft};
 pub(crate) use self::load::{load, read_only};
 pub(crate) use self::open::{give_space_back, open, spawn};
 pub(crate) use self::reads::Reads;
-pub(crate) use self::replica::{Engines, Replica};
+pub(crate) use self::replica::Replica;
 pub(crate) use self::takeover::cluster_id;
 
+use self::failover::{LostCommits, Position};
 use self::failure::Failure;
 use self::head::Head;
 use crate::config::SqlConfig;
-use crate::db::{Database, DbError, DbErrorKind};
+use crate::db::{Database, DbError, DbErrorKind, DialectKind, Session};
 
 /// How long a transaction that holds the head waits for the replica, and how many
 /// entries it may read for it.
 const REPLICA_PATIENCE: Duration = Duration::from_millis(100);
 const FEW_ENTRIES: u64 = 32;
+
+/// The least time that a statement of a request gets.
+const MIN_STATEMENT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The term of a store that has no elections.
 pub(crate) const TERM: u64 = 1;
@@ -85,8 +97,12 @@ pub(crate) struct Core {
     pub(crate) replica: tokio::sync::Mutex<Replica>,
     /// Who wrote the last applied entry.
     pub(crate) tail: tail::Tail,
-    /// Index of the last applied entry.
-    pub(crate) applied: watch::Sender<u64>,
+    /// What the replica has served.
+    pub(crate) position: watch::Sender<Position>,
+    pub(crate) lost_commits: watch::Sender<Vec<LostCommits>>,
+    /// The primary that [`confirm::confirm_primary`] confirmed last, and until when.
+    read_lease: parking_lot::Mutex<Option<(i64, Instant)>>,
+    pub(crate) stop_on_lost_commits: bool,
     /// How often the replica has applied what another server or a kine wrote.
     pub(crate) catch_ups: AtomicU64,
     pub(crate) jobs: tokio::sync::mpsc::Sender<Job>,
@@ -103,6 +119,25 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// A session for work that requests wait for. A statement that outlasts them counts as a lost connection.
+    pub(crate) async fn session(&self) -> Result<Box<dyn Session>, DbError> {
+        let mut session = self.db.session().await?;
+        self.limit(session.as_mut(), Duration::ZERO);
+        Ok(session)
+    }
+
+    /// Gives statements the time of a request, and `extra`. SQLite has no connection to lose.
+    fn limit(&self, session: &mut dyn Session, extra: Duration) {
+        if self.db.dialect().kind() != DialectKind::Sqlite {
+            session.set_limit(self.config.request_timeout.max(MIN_STATEMENT_TIMEOUT).saturating_add(extra));
+        }
+    }
+
+    /// Whether `head` is this cluster's, on the primary that is on record.
+    fn may_serve(&self, head: &Head) -> bool {
+        head.cluster_id == self.cluster_id && head.is_recorded()
+    }
+
     /// Waits for an event, or for the store to stop: `None`.
     pub(crate) async fn until_stop<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut stop = self.stop.clone();

@@ -17,6 +17,7 @@ use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 use super::batch::{INSERT_LOG, UPDATE_HEAD, announce};
 use super::doubt::InDoubt;
 use super::failure::Failure;
+use super::head::is_recorded_sql;
 use super::jobs::{Batched, Job, Work};
 use super::replica::follow;
 use super::rows::{Insert, Rows};
@@ -107,14 +108,9 @@ pub(super) async fn commit(
             batched.answer(outcomes);
             Ok(Outcome::Committed)
         }
-        Err((error, prepared)) => Err(Failure::Unknown(Box::new(InDoubt {
-            error,
-            prepared,
-            index,
-            writer,
-            batched,
-            optimistic: true,
-        }))),
+        Err((error, prepared)) => {
+            Err(Failure::Unknown(Box::new(InDoubt { error, prepared, index, writer, batched })))
+        }
     }
 }
 
@@ -186,7 +182,8 @@ impl Write {
     fn postgres(self, dialect: &dyn Dialect, announce: (String, [Value; 3])) -> Statement {
         let mut out = Statement::default();
         out.push(&["WITH head AS (", UPDATE_HEAD], self.head);
-        out.push(&[" AND EXISTS (SELECT 1 ", UNCHANGED_HEAD, " FOR UPDATE SKIP LOCKED)"], self.expected);
+        out.push(&[" AND EXISTS (SELECT 1 ", UNCHANGED_HEAD], self.expected);
+        out.push(&[" AND ", &is_recorded_sql(dialect), " FOR UPDATE SKIP LOCKED)"], []);
         out.push(&[" RETURNING set_config('lock_timeout', '", LOCK_TIMEOUT, "', true))"], []);
         out.push(
             &[", entry AS (", INSERT_LOG, " SELECT ?, ", dialect.now_millis(), ", ?, ? FROM head)"],

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Core, hold, space};
+use super::{Core, head, hold, space};
 use crate::db::{DbError, Session, Value};
 
 /// What the log may always hold, in bytes of entries, and for how many bytes of
@@ -58,6 +58,7 @@ impl Pruner {
     pub(crate) async fn prune(&mut self, core: &Core) -> Result<(), DbError> {
         let mut session = core.db.session().await?;
         let applied = core.mvcc.applied_index() as i64;
+        let Some(last) = head::last_served_index(core, session.as_mut()).await? else { return Ok(()) };
         self.count(session.as_mut()).await?;
         self.counted = self.counted.max(applied);
         let dialect = core.db.dialect();
@@ -70,7 +71,7 @@ impl Pruner {
         if let Some(held) = hold::held_after(session.as_mut(), dialect).await? {
             through = through.min(held).max(self.beyond(limit.saturating_mul(HELD)));
         }
-        self.remove(session.as_mut(), through.min(self.counted - 1)).await?;
+        self.remove(session.as_mut(), through.min(self.counted.min(last) - 1)).await?;
         if self.freed >= limit / 4 {
             self.freed = 0;
             space::give_back(core, session.as_mut(), &["skiff_log"]).await;

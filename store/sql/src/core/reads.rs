@@ -4,15 +4,17 @@
 //! way waits for the next one.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use skiff_store::{Error, NodeError, Result};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Core;
+use super::confirm::confirm_primary;
 use super::failure::Failure;
-use super::head::read_head;
+use super::head::read_primary;
 use super::jobs::{Job, Work};
-use super::replica::{follow, refill};
+use super::replica::{follow, recover};
 use crate::db::Session;
 
 /// Readers that may wait.
@@ -65,6 +67,15 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: ReadQueue) {
                 break;
             }
             let Some(round) = core.until_stop(round(&core, &mut session)).await else { return };
+            let round = match round {
+                Err(Failure::Behind) => {
+                    // It may be to another server than the one that recovery finds.
+                    session = None;
+                    let Some(recovered) = core.until_stop(recover(&core)).await else { return };
+                    recovered.and(Err(Failure::Again))
+                }
+                round => round,
+            };
             match round {
                 Ok(()) => {
                     core.health.answered();
@@ -81,14 +92,7 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: ReadQueue) {
                     session = None;
                     waiters.drain(..).for_each(|waiter| _ = waiter.send(Err(error.clone())));
                 }
-                Err(Failure::Behind) => {
-                    let Some(filled) = core.until_stop(refill(&core)).await else { return };
-                    if let Err(error) = filled {
-                        session = None;
-                        waiters.drain(..).for_each(|waiter| _ = waiter.send(Err(error.clone())));
-                    }
-                }
-                Err(Failure::Again | Failure::Busy | Failure::Unknown(_)) => {}
+                Err(_) => {}
             }
         }
     }
@@ -96,19 +100,28 @@ pub(crate) async fn run(core: Arc<Core>, mut queue: ReadQueue) {
 
 /// One question, and the replica brought up to the answer.
 async fn round(core: &Core, session: &mut Option<Box<dyn Session>>) -> Result<(), Failure> {
+    core.check_running()?;
     if session.is_none() {
-        *session = Some(core.db.session().await?);
+        *session = Some(core.session().await?);
     }
     let session = session.as_deref_mut().expect("just opened");
-    let head = read_head(session, core.db.dialect()).await?;
+    let asked = Instant::now();
+    let head = read_primary(session, core.db.dialect()).await?;
+    if !core.may_serve(&head) {
+        return Err(Failure::Behind);
+    }
+    confirm_primary(core, session, &head, asked).await?;
     if core.mvcc.applied_index() < head.index {
         let mut replica = core.replica.lock().await;
         // The writer may have applied it, and more, meanwhile.
         if core.mvcc.applied_index() < head.index {
             replica.catch_up(core, session, &head).await?;
         }
-    } else if core.mvcc.applied_index() > head.index || core.tail.contradicts(&head) {
-        // It was applied since, or the database has gone back.
+    } else if core.mvcc.applied_index() > head.index
+        || core.tail.contradicts(&head)
+        || core.position.borrow().primary != head.primary.id
+    {
+        // It was applied since, or the database has gone back or failed over.
         follow(core, session).await?;
     }
     if head.newest_row > head.revision && core.mvcc.revision() < head.newest_row {

@@ -218,6 +218,12 @@ pub(crate) fn gap_row(revision: i64) -> Vec<Value> {
     ]
 }
 
+/// Inserts a row and deletes it again, under the lock of the head: fails if the table takes no writes.
+pub(super) async fn probe(session: &mut dyn Session, unused_id: i64) -> Result<(), DbError> {
+    insert_gap(session, unused_id).await?;
+    session.execute("DELETE FROM kine WHERE id = ?", &[Value::Int(unused_id)]).await.map(drop)
+}
+
 /// Takes the id of a revision that nobody wrote. In a transaction of its own,
 /// as it fails where somebody is just writing it.
 ///

@@ -14,15 +14,17 @@ use tokio::sync::{MutexGuard, mpsc};
 
 use super::adopt::Found;
 use super::batch::Batch;
+use super::confirm::confirm_primary;
 use super::doubt::InDoubt;
 use super::failure::Failure;
 use super::head::{Head, lock_head};
 use super::jobs::{Batched, Job, Work, answer_adopted, refuse_all};
 use super::optimistic::{self, Outcome};
-use super::replica::{Replica, follow, refill};
-use super::rows::Rows;
+use super::replica::{Replica, follow, recover};
+use super::rows::{self, Rows};
+use super::turn::Turn;
 use super::{Core, TERM, adopt, blocking, leases, log, reserved_ids, store_error};
-use crate::db::{DbError, DbErrorKind, SHORT_IDLE_TIMEOUT, Session};
+use crate::db::{DbError, DbErrorKind, IDLE_TIMEOUT, SHORT_IDLE_TIMEOUT, Session};
 use crate::metrics::METRICS;
 
 /// Requests committed together, and their bytes.
@@ -51,11 +53,24 @@ pub(crate) struct Writer {
     slow: bool,
     /// What is left of [`OPTIMISTIC_BACKOFF`].
     backoff: u32,
+    /// When the current attempt got the lock of the head.
+    locked_at: Option<Instant>,
+    turn: Turn,
 }
 
 impl Writer {
     pub(crate) fn new(core: Arc<Core>, queue: mpsc::Receiver<Job>) -> Self {
-        Self { core, queue, session: None, crowd: None, follows: false, slow: false, backoff: 0 }
+        Self {
+            core,
+            queue,
+            session: None,
+            crowd: None,
+            follows: false,
+            slow: false,
+            backoff: 0,
+            locked_at: None,
+            turn: Turn::default(),
+        }
     }
 
     /// Works until the store stops.
@@ -82,6 +97,9 @@ impl Writer {
                 jobs.push(job);
             }
             self.commit(jobs).await;
+            if let Some(session) = self.session.as_deref_mut() {
+                self.turn.leave(session).await;
+            }
         }
     }
 
@@ -112,12 +130,12 @@ impl Writer {
                 refuse_all(jobs, &error);
                 return Ok(());
             }
-            let begun = Instant::now();
             let attempted = self.attempt(&mut jobs).await;
-            self.slow = attempted.is_err() && (self.slow || begun.elapsed() >= SHORT_IDLE_TIMEOUT);
+            let was_slow = self.locked_at.take().is_some_and(|at| at.elapsed() >= SHORT_IDLE_TIMEOUT);
+            self.slow = attempted.is_err() && (self.slow || was_slow);
             let next = match attempted {
                 Ok(()) => {
-                    core.health.written();
+                    core.health.answered();
                     self.backoff = self.backoff.saturating_sub(1);
                     (refusals, rounds) = (0, 0);
                     if jobs.is_empty() { Next::Answered } else { Next::Again(Duration::ZERO) }
@@ -153,22 +171,25 @@ impl Writer {
                 // Whoever has it may need the lock of the head for what it does.
                 self.roll_back().await;
                 self.follows = true;
+                self.turn.lost();
                 Next::Again(Duration::ZERO)
             }
             Failure::Behind => {
                 // Not under the lock of the head, which all servers wait for.
                 self.roll_back().await;
-                match self.core.until_stop(refill(&self.core)).await {
+                self.session = None;
+                match self.core.until_stop(recover(&self.core)).await {
                     Some(Ok(())) | None => Next::Again(Duration::ZERO),
-                    Some(Err(error)) => {
-                        refuse_all(std::mem::take(jobs), &error);
+                    Some(Err(Failure::Database(error))) => self.after_refusal(error, jobs, refusals).await,
+                    Some(Err(failure)) => {
+                        refuse_all(std::mem::take(jobs), &failure.into());
                         Next::Answered
                     }
                 }
             }
-            Failure::Store(error) => {
+            Failure::Store(_) | Failure::Refused(_) => {
                 self.session = None;
-                refuse_all(std::mem::take(jobs), &error);
+                refuse_all(std::mem::take(jobs), &failure.into());
                 Next::Answered
             }
             Failure::Unknown(doubt) => {
@@ -187,17 +208,22 @@ impl Writer {
         METRICS.retries.with_label_values(&[if passing { "true" } else { "false" }]).inc();
         if passing && *refusals < MAX_REFUSALS {
             *refusals += 1;
+            self.turn.lost();
             self.roll_back().await;
             return Next::Again(Duration::from_millis(u64::from(*refusals)));
         }
         self.session = None;
-        self.core.health.write_failed();
+        self.core.health.write_failed(&error);
         match error.kind() {
             DbErrorKind::Unreachable | DbErrorKind::ConnectionLost => {
                 Next::Again(self.core.health.failed(&error))
             }
+            // A new connection may reach the new primary.
+            DbErrorKind::ReadOnly if *refusals == 0 => {
+                *refusals += 1;
+                Next::Again(Duration::ZERO)
+            }
             DbErrorKind::ReadOnly | DbErrorKind::DiskFull | DbErrorKind::Denied => {
-                self.core.health.failed(&error);
                 refuse_all(std::mem::take(jobs), &store_error(&error));
                 Next::Answered
             }
@@ -215,12 +241,15 @@ impl Writer {
 
     /// Tries [`optimistic::commit`], unless other writers are likely to be first. True if it committed the jobs.
     async fn commit_optimistically(&mut self, jobs: &mut Vec<Job>) -> Result<bool, Failure> {
-        if self.backoff > 0 || self.crowd.is_some() || self.follows {
+        if self.backoff > 0 || self.crowd.is_some() || self.follows || self.slow {
             return Ok(false);
         }
-        let session = connected(&self.core, &mut self.session).await?;
+        let session = connected(&self.core, &mut self.session, false).await?;
         match optimistic::commit(&self.core, session, jobs).await {
-            Ok(Outcome::Committed) => Ok(true),
+            Ok(Outcome::Committed) => {
+                self.core.health.written();
+                Ok(true)
+            }
             Ok(Outcome::Ineligible) => Ok(false),
             failed => {
                 self.backoff = OPTIMISTIC_BACKOFF;
@@ -236,7 +265,10 @@ impl Writer {
         if self.commit_optimistically(jobs).await? {
             return Ok(());
         }
-        let session = connected(&core, &mut self.session).await?;
+        let session = connected(&core, &mut self.session, self.slow).await?;
+        if session.commit_needs_proof() {
+            self.turn.wait(&core, session).await?;
+        }
         if std::mem::take(&mut self.follows) {
             let followed = core.until_stop(follow(&core, session)).await;
             followed.unwrap_or_else(|| Err(Failure::Store(NodeError::Stopped.into())))?;
@@ -247,6 +279,7 @@ impl Writer {
         }
         let begun = Instant::now();
         let head = lock_head(session, core.db.dialect()).await?;
+        self.locked_at = Some(Instant::now());
         let mut replica = core.lock_replica_briefly(&head).await?;
         replica.catch_up(&core, session, &head).await?;
         let behind = head.newest_row - head.revision;
@@ -303,13 +336,18 @@ impl Writer {
         let commands = CommandBatch { commands };
         let present = found.as_ref().map_or(head.revision, |found| found.through);
         let (prepared, rows) = prepare(&core, &head, &commands, present).await?;
-        if prepared.is_empty() {
+        if core.health.writes_are_failing() && prepared.revision() == head.revision {
+            // Only a commit with a row of `kine` shows that writes work again.
+            rows::probe(session, head.revision + 1).await?;
+        } else if prepared.is_empty() {
             drop(replica);
             // What was cleared away beside the log is to stay so.
             match jobs.iter().any(|job| matches!(job.work, Work::Expire)) {
                 true => session.commit().await?,
                 false => session.rollback().await?,
             }
+            // The response, such as that of a failed compare, is a read.
+            confirm_primary(&core, session, &head, begun).await?;
             Batched::new(std::mem::take(jobs), counts, before).answer(prepared.into_outcomes());
             return Ok(());
         }
@@ -336,19 +374,13 @@ impl Writer {
                 | DbErrorKind::DiskFull => error.into(),
                 _ => {
                     let batched = Batched::new(std::mem::take(jobs), counts, before);
-                    Failure::Unknown(Box::new(InDoubt {
-                        error,
-                        prepared,
-                        index,
-                        writer,
-                        batched,
-                        optimistic: false,
-                    }))
+                    Failure::Unknown(Box::new(InDoubt { error, prepared, index, writer, batched }))
                 }
             });
         }
         let outcomes = apply(&core, &mut replica, prepared, index, writer).await?;
         drop(replica);
+        core.health.written();
         METRICS.commits.observe(begun.elapsed().as_secs_f64());
         Batched::new(std::mem::take(jobs), counts, before).answer(outcomes);
         Ok(())
@@ -359,12 +391,14 @@ impl Writer {
 async fn connected<'a>(
     core: &Core,
     slot: &'a mut Option<Box<dyn Session>>,
+    slow: bool,
 ) -> Result<&'a mut dyn Session, DbError> {
     let session = match slot.take() {
         Some(session) => session,
         None => core.db.session().await?,
     };
     let session: &mut dyn Session = &mut **slot.insert(session);
+    core.limit(session, if slow { IDLE_TIMEOUT } else { Duration::ZERO });
     Ok(session)
 }
 

@@ -15,12 +15,14 @@ mod error;
 mod gauges;
 mod hosts;
 mod mysql;
+mod notice;
 mod observe;
 mod options;
 mod placeholders;
 mod pool;
 mod postgres;
 mod prefixed;
+mod primary;
 mod probe;
 mod relay;
 mod session;
@@ -40,11 +42,13 @@ pub use dialect::{Dialect, DialectKind};
 pub use error::{DbError, DbErrorKind};
 pub use options::PoolOptions;
 pub(crate) use prefixed::with_table_prefix;
+pub use primary::check_primary;
+pub(crate) use primary::not_primary;
 pub use value::{Row, Value};
 
 /// How long a client may be silent in a transaction before the database ends it. A server that vanishes must not hold
 /// its locks until the operating system notices, which may take hours.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after [`Session::begin_short`].
 pub(crate) const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Postgres's `lock_timeout` in a writing transaction.
@@ -106,6 +110,9 @@ pub trait Session: Send {
 
     /// Sets how long one call may take before the connection counts as lost.
     fn set_limit(&mut self, limit: Duration);
+
+    /// Gives up this connection and the idle ones, which lead to the wrong server.
+    fn discard(&mut self) {}
 }
 
 /// A database and the pool of its connections.

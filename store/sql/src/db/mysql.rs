@@ -13,6 +13,7 @@ use sqlx::{Arguments, AssertSqlSafe, ConnectOptions, Connection, Row as _, TypeI
 use super::dialect::{Mariadb, Mysql};
 use super::pool::{Driver, Pool};
 use super::relay::MysqlDialer;
+use super::session::bounded;
 use super::{Database, DbError, DbErrorKind, Dialect, PoolOptions, Row, Value};
 use crate::endpoint::{MysqlAddress, MysqlEndpoint, MysqlOptions, MysqlTls};
 
@@ -22,10 +23,11 @@ const INSECURE: &str = "3159";
 const NO_DATABASE: &str = "1049";
 
 /// What every session has: times in UTC, text as UTF-8, errors instead of
-/// silently changed data, and `||` and quotes as the server has them by default.
+/// silently changed data, and `||` and quotes as the server has them by default. A client that
+/// dies in the middle of a packet keeps its locks for the `net_` timeouts.
 const SETUP: &str = "SET NAMES utf8mb4, SESSION time_zone = '+00:00', \
      SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO', \
-     SESSION autocommit = 1, SESSION net_read_timeout = 30, SESSION net_write_timeout = 30, \
+     SESSION autocommit = 1, SESSION net_read_timeout = 8, SESSION net_write_timeout = 8, \
      SESSION innodb_lock_wait_timeout = 20";
 
 /// Begin and end a transaction, and what follows its end.
@@ -120,10 +122,11 @@ pub(super) async fn connect(
         }
         other => other?,
     };
-    let version = driver.query(&mut first, "SELECT VERSION()", &[]).await?;
+    let version = bounded(driver.connect_timeout, driver.query(&mut first, "SELECT VERSION()", &[])).await?;
     let version = version.first().map_or(Ok(""), |row| row.text(0))?;
     driver.mariadb = version.contains("MariaDB");
-    Ok(Pool::start(driver, options, first))
+    let identity = driver.identify(&mut first).await?;
+    Ok(Pool::start_on(driver, options, first, identity))
 }
 
 fn connect_options(endpoint: &MysqlEndpoint) -> MySqlConnectOptions {
@@ -206,7 +209,8 @@ impl MysqlDriver {
 /// What a server is a node of, where it is, and how it writes its binary log.
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', \
      'group_replication_group_name', 'group_replication_single_primary_mode', \
-     'group_replication_auto_increment_increment', 'auto_increment_increment', 'log_bin', 'binlog_format')";
+     'group_replication_auto_increment_increment', 'auto_increment_increment', 'log_bin', 'binlog_format', \
+     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled')";
 
 /// A statement cannot be written to the binary log.
 const NOT_LOGGABLE: &str = "1665";
@@ -254,11 +258,15 @@ impl MysqlDriver {
             self.certifies.store(true, Ordering::Relaxed);
         }
         if galera {
-            self.simple(connection, "SET SESSION wsrep_sync_wait = 1").await?;
+            self.simple(connection, "SET SESSION wsrep_sync_wait = 1, @skiff_galera = 1").await?;
         } else if group {
             // The mark is for `Dialect::may_lag`.
             let wait = "SET SESSION group_replication_consistency = 'BEFORE', @skiff_group = 1";
             self.simple(connection, wait).await?;
+        } else if value("rpl_semi_sync_source_enabled").or(value("rpl_semi_sync_master_enabled"))
+            == Some("ON")
+        {
+            self.simple(connection, "SET @skiff_semi_sync = 1").await?;
         }
         Ok(())
     }
@@ -273,6 +281,28 @@ impl Driver for MysqlDriver {
 
     fn open(&self) -> BoxFuture<'_, Result<MySqlConnection, DbError>> {
         Box::pin(self.open_with(&self.options, self.tls_mode))
+    }
+
+    fn identify<'a>(
+        &'a self,
+        connection: &'a mut MySqlConnection,
+    ) -> BoxFuture<'a, Result<Option<String>, DbError>> {
+        Box::pin(bounded(self.connect_timeout, async move {
+            if self.commit_needs_proof() {
+                return Ok(None);
+            }
+            // With the mode of replication, which a session learns only when it opens.
+            let sql = format!(
+                "SELECT CONCAT(@@hostname, ':', @@port, ', server_id ', @@global.server_id, IF(@skiff_semi_sync IS NULL, \
+                 '', ', semi-synchronous')) FROM DUAL WHERE {} = 0",
+                Mysql.may_lag()
+            );
+            self.query(connection, &sql, &[])
+                .await?
+                .first()
+                .map(|row| Ok(row.text(0)?.to_owned()))
+                .transpose()
+        }))
     }
 
     fn query<'a>(
@@ -326,8 +356,18 @@ impl Driver for MysqlDriver {
 
     /// One text, so that the database releases the lock even if this server freezes.
     fn commit_as_sql(&self, name: &str) -> Option<String> {
-        let lock = self.commit_lock(name)?;
-        Some(format!("DO GET_LOCK('{lock}', 0); {}; DO RELEASE_LOCK('{lock}')", ALONE.commit))
+        if self.commit_needs_proof() {
+            return None;
+        }
+        let commit = match self.commit_lock(name) {
+            Some(lock) => format!("DO GET_LOCK('{lock}', 0); {}; DO RELEASE_LOCK('{lock}')", ALONE.commit),
+            None => ALONE.commit.to_owned(),
+        };
+        // `read_only` does not stop an administrator's commit. The error leaves its outcome to the next primary.
+        Some(format!(
+            "{commit}; SET SESSION autocommit = IF({} = 0, 'ON', 'the server is read-only')",
+            Mysql.may_lag()
+        ))
     }
 
     fn wait_until_durable_sql(&self, name: &str) -> Option<(&'static str, Vec<Value>)> {
@@ -431,8 +471,8 @@ fn kind_of(number: u16, message: &str) -> DbErrorKind {
         3100 => DbErrorKind::ConnectionLost,
         // Nor does it tell what the others have committed.
         3796..=3799 => DbErrorKind::Unreachable,
-        1290 | 1836 | 1792 | 3707 => DbErrorKind::ReadOnly,
-        1021 | 1114 | 1041 | 1037 | 1038 => DbErrorKind::DiskFull,
+        1290 | 1836 | 1792 | 3707 | 1036 | 1874 => DbErrorKind::ReadOnly,
+        1021 | 1114 => DbErrorKind::DiskFull,
         1030 | 1026 | 3 | 14 if cause_number(message) == Some(ENOSPC) => DbErrorKind::DiskFull,
         // Shutting down, killed, gone.
         1053 | 1079 | 1080 | 1180 | 1317 | 1927 | 2006 | 2013 | 3169 | 4031 => DbErrorKind::ConnectionLost,

@@ -14,8 +14,11 @@ use sqlx::Connection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::gauges::{Counted, GAUGES};
+use super::primary::{PROBE_TIMEOUT, Primary};
 use super::session::PooledSession;
-use super::{Database, DbError, DbErrorKind, Dialect, Listener, PoolOptions, Row, Session, Value};
+use super::{
+    Database, DbError, DbErrorKind, Dialect, DialectKind, Listener, PoolOptions, Row, Session, Value,
+};
 
 /// A connection that was idle for longer is asked for a sign of life first.
 const TRUSTED_IDLE: Duration = Duration::from_secs(5);
@@ -43,6 +46,17 @@ pub(super) trait Driver: Send + Sync + 'static {
     fn dialect(&self) -> &dyn Dialect;
     /// Opens a connection and sets it up.
     fn open(&self) -> BoxFuture<'_, Result<Self::Connection, DbError>>;
+    /// Opens a connection only to identify its server, without preferring that of the last one.
+    fn discover(&self) -> BoxFuture<'_, Result<Self::Connection, DbError>> {
+        self.open()
+    }
+    /// Names the connection's server, if that takes writes and no other does.
+    fn identify<'a>(
+        &'a self,
+        _connection: &'a mut Self::Connection,
+    ) -> BoxFuture<'a, Result<Option<String>, DbError>> {
+        Box::pin(async { Ok(None) })
+    }
     /// Runs a statement with rows.
     fn query<'a>(
         &'a self,
@@ -77,7 +91,8 @@ pub(super) trait Driver: Send + Sync + 'static {
     fn commit_sql(&self) -> &'static str {
         "COMMIT"
     }
-    /// Where a commit is visible before it is durable: commits while holding a lock of this name.
+    /// Commits an entry, and fails if the server has become read-only. Where a commit is visible before it is durable,
+    /// it holds a lock of this name.
     fn commit_as_sql(&self, _name: &str) -> Option<String> {
         None
     }
@@ -113,6 +128,8 @@ pub(super) trait Driver: Send + Sync + 'static {
 /// A connection and its age.
 pub(super) struct Pooled<C> {
     pub(super) connection: C,
+    /// See [`Primary::generation`].
+    pub(super) generation: u64,
     opened: Instant,
     idle_since: Instant,
     _open: Counted,
@@ -120,10 +137,10 @@ pub(super) struct Pooled<C> {
 }
 
 impl<C> Pooled<C> {
-    fn new(connection: C) -> Self {
+    fn new(connection: C, generation: u64) -> Self {
         let now = Instant::now();
         let open = Counted::new(&GAUGES.open, 1);
-        Self { connection, opened: now, idle_since: now, _open: open, idle: None }
+        Self { connection, generation, opened: now, idle_since: now, _open: open, idle: None }
     }
 }
 
@@ -131,6 +148,7 @@ impl<C> Pooled<C> {
 pub(super) struct Pool<D: Driver> {
     pub(super) driver: D,
     pub(super) options: PoolOptions,
+    pub(super) primary: Arc<Primary>,
     idle: Mutex<Vec<Pooled<D::Connection>>>,
     permits: Arc<Semaphore>,
     closed: AtomicBool,
@@ -140,16 +158,30 @@ pub(super) struct Pool<D: Driver> {
 impl<D: Driver> Pool<D> {
     /// A pool that has `first` idle.
     pub(super) fn start(driver: D, options: &PoolOptions, first: D::Connection) -> Arc<dyn Database> {
+        Self::start_on(driver, options, first, None)
+    }
+
+    /// As [`Pool::start`], with what [`Driver::identify`] says of `first`.
+    pub(super) fn start_on(
+        driver: D,
+        options: &PoolOptions,
+        first: D::Connection,
+        identity: Option<String>,
+    ) -> Arc<dyn Database> {
         let pool = Arc::new(Self {
             driver,
             options: options.clone(),
+            primary: Arc::default(),
             idle: Mutex::new(Vec::new()),
             permits: Arc::new(Semaphore::new(options.capacity())),
             closed: AtomicBool::new(false),
             _max_open: Counted::new(&GAUGES.max_open, options.capacity()),
         });
-        pool.put_back(Pooled::new(first));
+        pool.put_back(Pooled::new(first, pool.primary.observe(identity)));
         spawn_reaper(&pool);
+        if pool.driver.dialect().kind() != DialectKind::Sqlite {
+            spawn_monitor(&pool);
+        }
         Arc::new(Handle(pool))
     }
 
@@ -195,18 +227,35 @@ impl<D: Driver> Pool<D> {
     async fn take(&self) -> Result<(Pooled<D::Connection>, OwnedSemaphorePermit), DbError> {
         let permit = self.place().await?;
         while let Some(mut pooled) = self.pop() {
-            if self.too_old(&pooled) {
+            if pooled.generation != self.primary.generation() || self.too_old(&pooled) {
                 part(pooled.connection);
-            } else if pooled.idle_since.elapsed() < TRUSTED_IDLE
-                || matches!(tokio::time::timeout(PING_LIMIT, pooled.connection.ping()).await, Ok(Ok(())))
-            {
+            } else if pooled.idle_since.elapsed() < TRUSTED_IDLE || self.is_alive(&mut pooled).await {
                 return Ok((pooled, permit));
             } else {
                 // The others are likely to be as dead, and each would take as long to find out.
                 self.reap(true);
             }
         }
-        Ok((Pooled::new(self.driver.open().await?), permit))
+        Ok((self.connect(self.driver.open()).await?, permit))
+    }
+
+    async fn is_alive(&self, pooled: &mut Pooled<D::Connection>) -> bool {
+        let ping = tokio::time::timeout(PING_LIMIT, pooled.connection.ping());
+        matches!(self.primary.guard(pooled.generation, async { Ok(ping.await) }).await, Ok(Ok(Ok(()))))
+    }
+
+    /// Opens a connection. If it reaches another primary, all others are given up.
+    async fn connect(
+        &self,
+        open: BoxFuture<'_, Result<D::Connection, DbError>>,
+    ) -> Result<Pooled<D::Connection>, DbError> {
+        let opening = async {
+            let mut connection = open.await?;
+            let identity = self.driver.identify(&mut connection).await?;
+            Ok((connection, identity))
+        };
+        let (connection, identity) = self.primary.guard(self.primary.generation(), opening).await?;
+        Ok(Pooled::new(connection, self.primary.observe(identity)))
     }
 
     /// The connection used last: it is the likeliest to be alive.
@@ -230,7 +279,7 @@ impl<D: Driver> Pool<D> {
     }
 
     /// Closes idle connections that are too old, or all of them.
-    fn reap(&self, all: bool) {
+    pub(super) fn reap(&self, all: bool) {
         let mut idle = self.idle.lock();
         let (gone, kept): (Vec<_>, Vec<_>) =
             std::mem::take(&mut *idle).into_iter().partition(|pooled| all || self.too_old(pooled));
@@ -261,6 +310,44 @@ fn spawn_reaper<D: Driver>(pool: &Arc<Pool<D>>) {
     });
 }
 
+/// Looks for another primary while any connection is lent.
+fn spawn_monitor<D: Driver>(pool: &Arc<Pool<D>>) {
+    let (primary, pool) = (pool.primary.clone(), Arc::downgrade(pool));
+    tokio::spawn(async move {
+        loop {
+            primary.probe_due().await;
+            let Some(pool) = pool.upgrade().filter(|pool| !pool.closed.load(Ordering::Relaxed)) else {
+                return;
+            };
+            // In a multi-primary cluster any node will do.
+            if pool.permits.available_permits() < pool.options.capacity()
+                && !pool.driver.commit_needs_proof()
+                && let Ok(Ok(probe)) =
+                    tokio::time::timeout(PROBE_TIMEOUT, pool.connect(pool.driver.discover())).await
+            {
+                part(probe.connection);
+            }
+        }
+    });
+}
+
+/// A listener that ends when the primary changes.
+struct Following {
+    listener: Box<dyn Listener>,
+    primary: Arc<Primary>,
+    generation: u64,
+}
+
+#[async_trait]
+impl Listener for Following {
+    async fn next(&mut self) -> Result<String, DbError> {
+        tokio::select! {
+            payload = self.listener.next() => payload,
+            error = self.primary.changed(self.generation) => Err(error),
+        }
+    }
+}
+
 /// The pool as a [`Database`].
 struct Handle<D: Driver>(Arc<Pool<D>>);
 
@@ -276,7 +363,10 @@ impl<D: Driver> Database for Handle<D> {
     }
 
     async fn listen(&self, channel: &str) -> Result<Option<Box<dyn Listener>>, DbError> {
-        self.0.driver.listen(channel).await
+        let (primary, generation) = (self.0.primary.clone(), self.0.primary.generation());
+        let listener = primary.guard(generation, self.0.driver.listen(channel)).await?;
+        Ok(listener
+            .map(|listener| Box::new(Following { listener, primary, generation }) as Box<dyn Listener>))
     }
 
     async fn close(&self) {

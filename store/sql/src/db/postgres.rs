@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use skiff_store::failpoint::{Bug, is_planted};
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{
     PgArguments, PgConnectOptions, PgConnection, PgDatabaseError, PgListener, PgPoolOptions, PgRow,
@@ -15,10 +16,11 @@ use sqlx::postgres::{
 use sqlx::{Arguments, AssertSqlSafe, Connection, Row as _, TypeInfo, ValueRef};
 
 use super::dialect::Postgres;
-use super::hosts::Hosts;
+use super::hosts::{self, Hosts};
 use super::placeholders::Placeholders;
 use super::pool::{Driver, OneCall, Pool};
 use super::relay::{PostgresDialer, Relay};
+use super::session::bounded;
 use super::{
     Database, DbError, DbErrorKind, Dialect, LOCK_TIMEOUT, Listener, PoolOptions, Row, Value, probe,
 };
@@ -31,7 +33,21 @@ const NO_DATABASE: &str = "3D000";
 /// somebody swaps the server's sessions under us.
 const FOREIGN_STATEMENT: [&str; 2] = ["26000", "42P05"];
 
+/// Has the server end the session of a client that has died, also while it is sending to it or waiting for a lock, when
+/// no idle timeout runs. Settings that the server lacks, or that the endpoint has, are left out.
+const KEEPALIVE: &str = "SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES ('tcp_user_timeout', \
+     '8000'), ('tcp_keepalives_idle', '4'), ('tcp_keepalives_interval', '1'), ('tcp_keepalives_count', '4'), \
+     ('client_connection_check_interval', '2000')) AS ours (name, wanted) USING (name) WHERE source <> 'client'";
+/// For [`super::notice`].
+const WARNINGS: &str = "client_min_messages = warning";
+/// Behind a pooler, which stops reading when its client has died.
+const LOCAL_KEEPALIVE: &str = "SELECT set_config('tcp_user_timeout', '8000', true) WHERE current_setting('tcp_user_timeout', true) = '0'";
+/// A transaction that began before the primary was closed could still commit. The cast fails if it was.
+const COMMIT_UNLESS_FENCED: &str = "SELECT ('default_transaction_read_only is ' || \
+     NULLIF(current_setting('default_transaction_read_only'), 'off'))::int; COMMIT";
+
 struct PostgresDriver {
+    dialect: Postgres,
     hosts: Hosts,
     connect_timeout: Duration,
     placeholders: Placeholders,
@@ -45,16 +61,17 @@ pub(super) async fn connect(
     endpoint: &PostgresEndpoint,
     options: &PoolOptions,
 ) -> Result<Arc<dyn Database>, DbError> {
-    let driver = PostgresDriver {
+    let mut driver = PostgresDriver {
+        dialect: Postgres::default(),
         hosts: Hosts::new(endpoint)?,
         connect_timeout: endpoint.connect_timeout,
         placeholders: Placeholders::default(),
         own_session: AtomicBool::new(endpoint.prepared_statements.unwrap_or(true)),
     };
-    let mut first = match driver.open().await {
+    let mut first = match driver.discover().await {
         Err(error) if options.create && error.code() == Some(NO_DATABASE) => {
             create(&driver, endpoint).await?;
-            driver.open().await?
+            driver.discover().await?
         }
         other => other?,
     };
@@ -65,13 +82,17 @@ pub(super) async fn connect(
         );
         driver.own_session.store(false, Ordering::Relaxed);
     }
-    Ok(Pool::start(driver, options, first))
+    driver.set_up(&mut first).await?;
+    driver.dialect.has_timeline =
+        bounded(driver.connect_timeout, hosts::timeline(&mut first)).await?.is_some();
+    let identity = driver.identify(&mut first).await?;
+    Ok(Pool::start_on(driver, options, first, identity))
 }
 
 async fn create(driver: &PostgresDriver, endpoint: &PostgresEndpoint) -> Result<(), DbError> {
     let mut maintenance = endpoint.clone();
     maintenance.database = "postgres".to_owned();
-    let mut connection = Hosts::new(&maintenance)?.open().await?;
+    let mut connection = Hosts::new(&maintenance)?.open(false).await?;
     let name = endpoint.database.replace('"', "\"\"");
     match driver.simple(&mut connection, &format!("CREATE DATABASE \"{name}\"")).await {
         // Another server made it in the meantime.
@@ -84,6 +105,20 @@ async fn create(driver: &PostgresDriver, endpoint: &PostgresEndpoint) -> Result<
 }
 
 impl PostgresDriver {
+    async fn set_up(&self, connection: &mut PgConnection) -> Result<(), DbError> {
+        if !self.keeps_statements() {
+            return Ok(());
+        }
+        for sql in [&format!("SET {WARNINGS}"), KEEPALIVE] {
+            match bounded(self.connect_timeout, self.simple(connection, sql)).await {
+                Err(error) if error.is_fatal() => return Err(self.hosts.while_opening(error)),
+                Err(error) => tracing::debug!(%error, "failed to set the session's timeouts"),
+                Ok(_) => {}
+            }
+        }
+        Ok(())
+    }
+
     fn keeps_statements(&self) -> bool {
         self.own_session.load(Ordering::Relaxed)
     }
@@ -104,11 +139,29 @@ impl Driver for PostgresDriver {
     type Connection = PgConnection;
 
     fn dialect(&self) -> &dyn Dialect {
-        &Postgres
+        &self.dialect
     }
 
     fn open(&self) -> BoxFuture<'_, Result<PgConnection, DbError>> {
-        Box::pin(self.hosts.open())
+        Box::pin(async {
+            let mut connection = self.hosts.open(true).await?;
+            self.set_up(&mut connection).await.map(|()| connection)
+        })
+    }
+
+    fn discover(&self) -> BoxFuture<'_, Result<PgConnection, DbError>> {
+        Box::pin(self.hosts.open(false))
+    }
+
+    fn identify<'a>(
+        &'a self,
+        connection: &'a mut PgConnection,
+    ) -> BoxFuture<'a, Result<Option<String>, DbError>> {
+        let sql = format!(
+            "SELECT 'started at ' || EXTRACT(EPOCH FROM pg_postmaster_start_time()) WHERE {} = 0",
+            self.dialect.may_lag()
+        );
+        Box::pin(async move { bounded(self.connect_timeout, hosts::ask(connection, &sql)).await })
     }
 
     fn query<'a>(
@@ -153,11 +206,20 @@ impl Driver for PostgresDriver {
     }
 
     fn begin_sql(&self, idle_timeout: Duration) -> String {
-        format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL idle_in_transaction_session_timeout = \
-             '{}s'; SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'",
+        let mut sql = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED{}; SET LOCAL idle_in_transaction_session_timeout = '{}s'; SET LOCAL \
+             lock_timeout = '{LOCK_TIMEOUT}'",
+            if is_planted(Bug::SqlWritesToFencedPrimary) { " READ WRITE" } else { "" },
             idle_timeout.as_secs()
-        )
+        );
+        if !self.keeps_statements() {
+            sql.push_str(&format!("; SET LOCAL {WARNINGS}; {LOCAL_KEEPALIVE}"));
+        }
+        sql
+    }
+
+    fn commit_as_sql(&self, _name: &str) -> Option<String> {
+        (!is_planted(Bug::SqlWritesToFencedPrimary)).then(|| COMMIT_UNLESS_FENCED.to_owned())
     }
 
     fn one_call(&self) -> Option<OneCall> {
@@ -208,7 +270,7 @@ async fn listen_on(
         error => failed(&error),
     })?;
     listener.eager_reconnect(false);
-    listener.listen(channel).await.map_err(|error| failed(&error))?;
+    bounded(limit, async { listener.listen(channel).await.map_err(|error| failed(&error)) }).await?;
     Ok(PostgresListener { listener, lost: false, _relay: relay })
 }
 
@@ -296,7 +358,7 @@ fn kind_of(code: &str, routine: Option<&str>) -> DbErrorKind {
         "25006" => DbErrorKind::ReadOnly,
         // A standby refuses `READ WRITE` in the check of `transaction_read_only`. The message follows `lc_messages`.
         "0A000" if routine == Some("call_bool_check_hook") => DbErrorKind::ReadOnly,
-        "53100" | "53200" | "53400" => DbErrorKind::DiskFull,
+        "53100" | "53400" => DbErrorKind::DiskFull,
         // Shut down or crashed in the middle of a call.
         "57P01" | "57P02" | "25P03" | "25P04" => DbErrorKind::ConnectionLost,
         "57P03" | "53300" | "57P05" => DbErrorKind::Unreachable,

@@ -139,6 +139,10 @@ impl Session for Prefixed<Box<dyn Session>> {
         self.inner.in_transaction()
     }
 
+    fn discard(&mut self) {
+        self.inner.discard();
+    }
+
     fn set_limit(&mut self, limit: Duration) {
         self.inner.set_limit(limit);
     }

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::gauges::{Counted, GAUGES};
+use super::notice::without_warning;
 use super::observe::observe;
 use super::pool::{Driver, OneCall, Pool, Pooled};
 use super::{DbError, DbErrorKind, IDLE_TIMEOUT, Row, SHORT_IDLE_TIMEOUT, Session, Value};
@@ -30,6 +31,7 @@ enum State {
 pub(super) struct PooledSession<D: Driver> {
     pool: Arc<Pool<D>>,
     pooled: Option<Pooled<D::Connection>>,
+    generation: u64,
     state: State,
     limit: Duration,
     /// The place in the queue of writers, while in a transaction.
@@ -40,13 +42,31 @@ pub(super) struct PooledSession<D: Driver> {
 }
 
 /// Bounds a call, and turns running out of time into a lost connection.
-async fn bounded<T>(limit: Duration, call: impl Future<Output = Result<T, DbError>>) -> Result<T, DbError> {
+pub(super) async fn bounded<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, DbError>>,
+) -> Result<T, DbError> {
     tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
         Err(DbError::new(
             DbErrorKind::ConnectionLost,
             format!("the database did not respond within {limit:?}"),
         ))
     })
+}
+
+/// Runs a call on a connection of `generation`.
+async fn call<D: Driver, T>(
+    pool: &Pool<D>,
+    (generation, limit): (u64, Duration),
+    sql: &str,
+    call: impl Future<Output = Result<T, DbError>>,
+) -> Result<T, DbError> {
+    let result = observe(&pool.options, sql, bounded(limit, pool.primary.guard(generation, call))).await;
+    if result.as_ref().is_err_and(DbError::is_fatal) && generation == pool.primary.generation() {
+        // The idle connections lead the same way, and each would take as long to find that out.
+        pool.reap(true);
+    }
+    result
 }
 
 impl<D: Driver> PooledSession<D> {
@@ -58,6 +78,7 @@ impl<D: Driver> PooledSession<D> {
         let limit = pool.options.statement_limit;
         Self {
             pool,
+            generation: pooled.generation,
             pooled: Some(pooled),
             state: State::Idle,
             limit,
@@ -92,8 +113,7 @@ impl<D: Driver> PooledSession<D> {
 
     async fn simple(&mut self, sql: &str) -> Result<u64, DbError> {
         let pooled = connection(&mut self.pooled)?;
-        let call = bounded(self.limit, self.pool.driver.simple(pooled, sql));
-        observe(&self.pool.options, sql, call).await
+        call(&self.pool, (self.generation, self.limit), sql, self.pool.driver.simple(pooled, sql)).await
     }
 
     async fn begin_with(&mut self, sql: &str) -> Result<(), DbError> {
@@ -129,7 +149,8 @@ impl<D: Driver> PooledSession<D> {
         self.enter()?;
         // After an error nobody knows what is still open: only a success is
         // idle again.
-        let result = self.simple(sql).await;
+        let ending = without_warning(self.pool.driver.simple(connection(&mut self.pooled)?, sql));
+        let result = call(&self.pool, (self.generation, self.limit), sql, ending).await;
         match &result {
             Ok(_) => self.state = if self.settle().await { State::Idle } else { State::Broken },
             // Undone for certain: rolling back clears the rest.
@@ -153,7 +174,7 @@ impl<D: Driver> PooledSession<D> {
     async fn wrap(&mut self) -> Result<bool, DbError> {
         let wrap = self.state == State::Idle && self.pool.driver.lone_needs_transaction();
         if wrap {
-            self.begin_with(&self.pool.driver.begin_sql(IDLE_TIMEOUT)).await?;
+            self.begin_with(&self.pool.driver.begin_sql(SHORT_IDLE_TIMEOUT)).await?;
         }
         Ok(wrap)
     }
@@ -211,8 +232,8 @@ impl<D: Driver> Session for PooledSession<D> {
         let wrapped = self.wrap().await?;
         let before = self.enter()?;
         let connection = connection(&mut self.pooled)?;
-        let call = bounded(self.limit, self.pool.driver.query(connection, sql, args));
-        let result = observe(&self.pool.options, sql, call).await;
+        let query = self.pool.driver.query(connection, sql, args);
+        let result = call(&self.pool, (self.generation, self.limit), sql, query).await;
         self.leave(before, result.as_ref().err());
         self.unwrap(wrapped, result).await
     }
@@ -228,8 +249,11 @@ impl<D: Driver> Session for PooledSession<D> {
             self.simple(sql).await
         } else {
             let connection = connection(&mut self.pooled)?;
-            let call = bounded(self.limit, self.pool.driver.execute(connection, sql, args));
-            observe(&self.pool.options, sql, call).await
+            let mut statement = self.pool.driver.execute(connection, sql, args);
+            if before == State::Idle {
+                statement = Box::pin(without_warning(statement));
+            }
+            call(&self.pool, (self.generation, self.limit), sql, statement).await
         };
         self.leave(before, result.as_ref().err());
         self.unwrap(wrapped, result).await
@@ -302,6 +326,11 @@ impl<D: Driver> Session for PooledSession<D> {
 
     fn commit_needs_proof(&self) -> bool {
         self.pool.driver.commit_needs_proof()
+    }
+
+    fn discard(&mut self) {
+        self.state = State::Broken;
+        self.pool.reap(true);
     }
 
     fn set_limit(&mut self, limit: Duration) {

@@ -180,8 +180,8 @@ async fn a_pooler_stands_between() {
     .await;
 }
 
-/// A database that turns read-only refuses writes with a reason, serves reads,
-/// and is written again as soon as it can be.
+/// A database that turns read-only may have been demoted: only serializable reads are served, even to an
+/// administrator, whom it would let write. It is written again as soon as it can be.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_only_database() {
     let mariadb = tokio::task::block_in_place(|| MariadbServer::start(Disk::Relaxed));
@@ -202,14 +202,17 @@ async fn a_read_only_database() {
     let base = Base::at(&mariadb.endpoint("kubernetes").replace("skiff:skiff", "app:app"));
     let server = base.server().await;
     put(&*server, "a", "1").await;
+    let privileged = Base::at(&mariadb.endpoint("kubernetes")).server().await;
     administer(&["SET GLOBAL read_only = 1"]).await;
     let refused = server.put(put_request("a", "2")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert!(refused.to_string().contains("read"), "{refused}");
-    assert_eq!(text(&get(&*server, "a").await.unwrap().value), "1");
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    get(&*server, "a").await.unwrap();
-    assert!(!skiff_store::Store::status(&*server).errors.is_empty(), "a read does not clear the fault");
+    privileged.put(put_request("a", "2")).await.unwrap_err();
+    privileged.stop().await;
+    server.range(everything()).await.unwrap_err();
+    let stale = server.range(pb::RangeRequest { serializable: true, ..everything() }).await.unwrap();
+    assert_eq!(text(&stale.kvs[0].value), "1");
+    assert!(skiff_store::Store::write_fault(&*server).unwrap().contains("read-only"));
     let nothing =
         skiff_store::pb::etcdserverpb::DeleteRangeRequest { key: "none".into(), ..Default::default() };
     assert!(server.delete_range(nothing).await.is_err(), "nor does an empty write pass");

@@ -2,13 +2,17 @@
 //! its node only, and a commit may fail for what another node has committed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use skiff_sql::SqlStore;
+use async_trait::async_trait;
+use skiff_sql::db::{DbError, Session};
+use skiff_sql::{SqlConfig, SqlStore};
 use skiff_store::Store;
 use skiff_store::conformance::support::*;
 
 use crate::base::Base;
 use crate::faults::{some_work, survive_on};
+use crate::mended::hooks::{self, Hook};
 use crate::servers::{events_until, listed, replay, watch};
 use crate::support::{GaleraCluster, Stop};
 
@@ -39,6 +43,31 @@ async fn servers_on_two_nodes_share_one_order() {
     })
     .await;
     assert_one_order(&bases).await;
+    a_distant_server_gets_its_turn(&bases).await;
+}
+
+struct Distant;
+
+#[async_trait]
+impl Hook for Distant {
+    async fn before(&self, _sql: &str, _session: &mut dyn Session) -> Result<(), DbError> {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        Ok(())
+    }
+}
+
+async fn a_distant_server_gets_its_turn(bases: &[Base; 2]) {
+    let config = SqlConfig { request_timeout: DEADLINE, ..SqlConfig::default() };
+    let near = bases[0].server_with(config.clone()).await;
+    let far = hooks::server(&bases[1], &Arc::new(Distant), config).await;
+    let dead = "INSERT INTO skiff_progress (name, value) VALUES ('turn/of-a-dead-server', 0)";
+    crate::mended::run(bases[0].database().await.as_ref(), dead).await;
+    tokio::select! {
+        () = async { loop { put(&*near, "near", "").await; } } => {}
+        () = async { for _ in 0..3 { put(&*far, "far", "").await; } } => {}
+    }
+    assert_eq!(get(&*near, "far").await.unwrap().version, 3);
+    tokio::join!(near.stop(), far.stop());
 }
 
 /// Two servers write in turn: their revisions have no holes, and each reads at once what the other wrote.

@@ -1,21 +1,19 @@
 //! Several PostgreSQL servers in one endpoint: a primary and its standby.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_sql::SqlStore;
 use skiff_sql::db::{self, DbErrorKind, PoolOptions};
 use skiff_sql::endpoint::{Endpoint, TlsFiles};
 use skiff_store::conformance::support::*;
-use skiff_store::{Code, Error, Store, StoreExt};
-use skiff_test_support::wait::{Poll, expect_contains, expect_that};
+use skiff_store::{Code, Store, StoreExt};
+use skiff_test_support::wait::{Poll, expect_that};
 
 use crate::base::Base;
 use crate::faults::{some_work, survive};
-use crate::support::{Disk, PgBouncer, PostgresServer, Proxy, Stop};
+use crate::support::{Disk, PgBouncer, PostgresServer, Stop};
 
 /// A primary with a standby, which is behind it by nothing where `synchronous`.
-fn pair(synchronous: bool) -> (PostgresServer, PostgresServer) {
+pub(crate) fn pair(synchronous: bool) -> (PostgresServer, PostgresServer) {
     let settings: &[&str] = if synchronous { &["synchronous_standby_names=standby"] } else { &[] };
     let primary = PostgresServer::start_with(Disk::Relaxed, settings);
     let standby = PostgresServer::standby_of(&primary, &[]);
@@ -23,7 +21,7 @@ fn pair(synchronous: bool) -> (PostgresServer, PostgresServer) {
 }
 
 /// Runs a statement on one server, with the rights of its administrator.
-async fn administer(server: &PostgresServer, sql: &str) {
+pub(crate) async fn administer(server: &PostgresServer, sql: &str) {
     // Its own database is there, on a standby too.
     let endpoint = Endpoint::parse(&server.endpoint("postgres"), TlsFiles::default()).unwrap();
     let db = db::connect(&endpoint, &PoolOptions::default()).await.unwrap();
@@ -32,13 +30,11 @@ async fn administer(server: &PostgresServer, sql: &str) {
 }
 
 /// Waits until a server answers, and what.
-async fn eventually<T, E: std::fmt::Display>(what: &str, attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
+pub(crate) async fn eventually<T, E: std::fmt::Display>(
+    what: &str,
+    attempt: impl AsyncFnMut() -> Result<T, E>,
+) -> T {
     Poll::new(DEADLINE, Duration::from_millis(50)).until_async(what, attempt).await
-}
-
-fn assert_gone_back(error: &Error) {
-    assert_eq!(error.code(), Code::Unavailable, "{error}");
-    assert!(error.to_string().contains("was rolled back"), "{error}");
 }
 
 /// The primary is killed while it is written to, and the standby takes over: with synchronous replication
@@ -134,71 +130,8 @@ async fn what_takes_no_writes_is_refused() {
     assert!(refused(&format!("{both}&target_session_attrs=primary")).await.is_none());
 }
 
-/// The standby takes over without the newest entries, as asynchronous replication allows: a server that
-/// has seen them refuses to go on, and says why.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_has_gone_back_is_refused() {
-    let (mut primary, mut standby) = tokio::task::block_in_place(|| pair(false));
-    let endpoint = PostgresServer::endpoint_of(&[&primary, &standby], "kubernetes");
-    let server = Base::at(&endpoint).server().await;
-    put(&*server, "a", "1").await;
-    wait_for_replay(&primary).await;
-    tokio::task::block_in_place(|| standby.stop(Stop::Orderly));
-    put(&*server, "a", "2").await;
-    tokio::task::block_in_place(|| {
-        primary.stop(Stop::Kill);
-        standby.resume();
-        standby.promote();
-    });
-    refuses_to_go_on(&server).await;
-    server.stop().await;
-    // The state is accepted by a start.
-    let server = Base::at(&endpoint).server().await;
-    assert_eq!(text(&get(&*server, "a").await.unwrap().value), "1");
-    server.stop().await;
-}
-
-/// As above, and another server writes on, to the very entry that the first has seen, and beyond: that the
-/// history is another one is noticed all the same.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_history_of_the_same_length_is_refused() {
-    for more in [1, 2] {
-        let (mut primary, mut standby) = tokio::task::block_in_place(|| pair(false));
-        let way = Proxy::start(primary.port).await;
-        let endpoint = primary.endpoint("kubernetes");
-        let server =
-            Base::at(&endpoint.replace(&primary.port.to_string(), &way.port.to_string())).server().await;
-        put(&*server, "a", "1").await;
-        wait_for_replay(&primary).await;
-        tokio::task::block_in_place(|| standby.stop(Stop::Orderly));
-        put(&*server, "a", "2").await;
-        tokio::task::block_in_place(|| {
-            primary.stop(Stop::Kill);
-            standby.resume();
-            standby.promote();
-        });
-        let other = Base::at(&standby.endpoint("kubernetes")).server().await;
-        for n in 0..more {
-            put(&*other, "b", &n.to_string()).await;
-        }
-        way.retarget(standby.port);
-        refuses_to_go_on(&server).await;
-        server.stop().await;
-        other.stop().await;
-    }
-}
-
-async fn refuses_to_go_on(server: &Arc<SqlStore>) {
-    let refusal = async || {
-        let error = server.put(put_request("a", "3")).await.expect_err("a database that has gone back");
-        expect_contains(&error.to_string(), "was rolled back").map(|()| error)
-    };
-    assert_gone_back(&eventually("the rollback is noticed", refusal).await);
-    assert_gone_back(&server.range(everything()).await.unwrap_err());
-}
-
 /// Waits until the standby has everything.
-async fn wait_for_replay(primary: &PostgresServer) {
+pub(crate) async fn wait_for_replay(primary: &PostgresServer) {
     let db = Base::at(&primary.endpoint("postgres")).database().await;
     let mut session = db.session().await.unwrap();
     let sql = "SELECT COUNT(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()";

@@ -6,6 +6,7 @@ use skiff_test_support::databases as support;
 mod base;
 mod beside;
 mod conformance;
+mod failover;
 mod faults;
 mod galera;
 mod generators;
@@ -21,6 +22,7 @@ mod space;
 mod takeover;
 mod tls;
 mod vanished;
+mod vendors;
 mod workload;
 
 /// Runs tests on every kind of database; `make test-all` leaves MySQL, whose dialect is nearly

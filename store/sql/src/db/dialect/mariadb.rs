@@ -18,6 +18,16 @@ impl Dialect for Mariadb {
         Mysql.may_lag()
     }
 
+    fn primary_id(&self) -> &'static str {
+        Mysql.primary_id()
+    }
+
+    /// Built in since 10.3.3.
+    fn is_synchronous(&self) -> &'static str {
+        "CASE WHEN @skiff_galera IS NOT NULL THEN 0 /*M!100303 WHEN @@global.rpl_semi_sync_master_enabled THEN 1 */ \
+         ELSE 0 END"
+    }
+
     fn now_millis(&self) -> &'static str {
         Mysql.now_millis()
     }

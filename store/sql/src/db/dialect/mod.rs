@@ -41,6 +41,17 @@ pub trait Dialect: Send + Sync {
     /// standby, or out of its cluster, for certain.
     fn may_lag(&self) -> &'static str;
 
+    /// An expression over `skiff_head`: a number that changes when a replica becomes the primary; 0 where a failover
+    /// cannot lose a commit.
+    fn primary_id(&self) -> &'static str {
+        "0"
+    }
+
+    /// An expression: 1 where a commit waits for a standby, else 0.
+    fn is_synchronous(&self) -> &'static str {
+        "0"
+    }
+
     /// An expression: the database's clock, in milliseconds since 1970, an
     /// integer.
     fn now_millis(&self) -> &'static str;
@@ -134,7 +145,7 @@ mod tests {
     fn upserts_name_their_columns() {
         let (keys, columns) = (["a", "b"], ["c"]);
         assert_eq!(
-            Postgres.upsert("t", &keys, &columns),
+            Postgres::default().upsert("t", &keys, &columns),
             "INSERT INTO t (a, b, c) VALUES (?, ?, ?) ON CONFLICT (a, b) DO UPDATE SET c = excluded.c"
         );
         assert_eq!(
@@ -166,7 +177,7 @@ mod tests {
             (&long[..630], true, true),
         ];
         for (name, utf8, ascii) in cases {
-            assert_eq!(Postgres.can_store_name(name).is_some(), utf8, "{name:?}");
+            assert_eq!(Postgres::default().can_store_name(name).is_some(), utf8, "{name:?}");
             assert_eq!(Sqlite.can_store_name(name).is_some(), utf8, "{name:?}");
             assert_eq!(Mysql.can_store_name(name).is_some(), ascii, "{name:?}");
             assert_eq!(Mariadb.can_store_name(name).is_some(), ascii, "{name:?}");

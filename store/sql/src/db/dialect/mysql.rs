@@ -19,9 +19,19 @@ impl Dialect for Mysql {
 
     /// A number on some versions, a word on others. The driver sets the variable
     /// on members of a replication group: one that left it is read-only, and
-    /// behind.
+    /// behind. A reader of Aurora has only `innodb_read_only`.
     fn may_lag(&self) -> &'static str {
-        "CASE WHEN @@global.read_only IN ('0', 'OFF') THEN 0 WHEN @skiff_group IS NULL THEN 1 ELSE 2 END"
+        "CASE WHEN @@global.read_only IN ('0', 'OFF') AND @@global.innodb_read_only IN ('0', 'OFF') THEN 0 WHEN \
+         @skiff_group IS NULL THEN 1 ELSE 2 END"
+    }
+
+    fn primary_id(&self) -> &'static str {
+        "CASE WHEN @skiff_group IS NULL AND @skiff_galera IS NULL THEN CAST(@@global.server_id AS SIGNED) ELSE 0 END"
+    }
+
+    /// The server's own variable exists only with its plugin, so the driver sets this one.
+    fn is_synchronous(&self) -> &'static str {
+        "CASE WHEN @skiff_semi_sync IS NULL THEN 0 ELSE 1 END"
     }
 
     fn now_millis(&self) -> &'static str {

@@ -1,9 +1,15 @@
 //! Postgres.
 
+use skiff_store::failpoint::{Bug, is_planted};
+
 use super::{Dialect, DialectKind, kine_indexes, utf8_name};
 
 /// PostgreSQL's SQL.
-pub(in crate::db) struct Postgres;
+#[derive(Default)]
+pub(in crate::db) struct Postgres {
+    /// Whether the account may ask for the timeline. Aurora has none.
+    pub(in crate::db) has_timeline: bool,
+}
 
 impl Dialect for Postgres {
     fn kind(&self) -> DialectKind {
@@ -15,7 +21,27 @@ impl Dialect for Postgres {
     }
 
     fn may_lag(&self) -> &'static str {
-        "CASE WHEN pg_is_in_recovery() THEN 2 ELSE 0 END"
+        if is_planted(Bug::SqlWritesToFencedPrimary) {
+            return "CASE WHEN pg_is_in_recovery() THEN 2 ELSE 0 END";
+        }
+        "CASE WHEN pg_is_in_recovery() THEN 2 WHEN current_setting('default_transaction_read_only') = 'on' THEN 1 \
+         ELSE 0 END"
+    }
+
+    /// A promotion begins a new timeline. A logical replica and a loaded dump have tables of their own.
+    fn primary_id(&self) -> &'static str {
+        if !self.has_timeline {
+            // Any timeline that another account has recorded will do.
+            return "COALESCE((SELECT value / 2 FROM skiff_progress WHERE name = 'primary' AND value >> 25 = \
+                    skiff_head.tableoid::bigint), skiff_head.tableoid::bigint << 24)";
+        }
+        "CASE WHEN pg_is_in_recovery() THEN 0 ELSE (skiff_head.tableoid::bigint << 24) + ('x' || \
+         left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END"
+    }
+
+    fn is_synchronous(&self) -> &'static str {
+        "(current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN \
+         ('off', 'local'))::int"
     }
 
     fn now_millis(&self) -> &'static str {

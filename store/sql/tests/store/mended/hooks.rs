@@ -12,7 +12,7 @@ use crate::base::Base;
 /// What a test does. Transactions begin and end with `BEGIN`, `COMMIT` and
 /// `ROLLBACK` here.
 #[async_trait]
-pub(super) trait Hook: Send + Sync + 'static {
+pub(crate) trait Hook: Send + Sync + 'static {
     /// Before a statement, on the connection that runs it.
     async fn before(&self, _sql: &str, _session: &mut dyn Session) -> Result<(), DbError> {
         Ok(())
@@ -40,16 +40,25 @@ pub(super) trait Hook: Send + Sync + 'static {
 }
 
 /// The database of a base, with a hook.
-pub(super) struct Hooked<H> {
+pub(crate) struct Hooked<H> {
     inner: Arc<dyn Database>,
     hook: Arc<H>,
 }
 
 /// Opens a store on a database with a hook.
-pub(super) async fn server<H: Hook>(base: &Base, hook: &Arc<H>, config: SqlConfig) -> Arc<SqlStore> {
+pub(crate) async fn server<H: Hook>(base: &Base, hook: &Arc<H>, config: SqlConfig) -> Arc<SqlStore> {
+    open(base, hook, config).await.expect("a store")
+}
+
+/// The same, where that may fail.
+pub(crate) async fn open<H: Hook>(
+    base: &Base,
+    hook: &Arc<H>,
+    config: SqlConfig,
+) -> skiff_store::Result<Arc<SqlStore>> {
     let hooked = Hooked { inner: base.database().await, hook: hook.clone() };
     let clock = Arc::new(SystemClock::default());
-    SqlStore::open(Arc::new(hooked), config, clock).await.expect("a store")
+    SqlStore::open(Arc::new(hooked), config, clock).await
 }
 
 #[async_trait]
@@ -129,6 +138,10 @@ impl<H: Hook> Session for HookedSession<H> {
 
     fn in_transaction(&self) -> bool {
         self.inner.in_transaction()
+    }
+
+    fn discard(&mut self) {
+        self.inner.discard();
     }
 
     fn set_limit(&mut self, limit: std::time::Duration) {

@@ -6,7 +6,7 @@ mod compaction;
 mod crowd;
 mod doubt;
 mod foreign;
-mod hooks;
+pub(crate) mod hooks;
 mod leases;
 mod loaders;
 mod optimistic;

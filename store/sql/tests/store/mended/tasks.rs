@@ -45,7 +45,7 @@ async fn a_task_that_can_begin_again_does() {
     })
     .await;
     assert!(fault.0.lock().is_none(), "the fault did not happen");
-    for task in ["LENGTH(entry)", "FROM skiff_progress"] {
+    for task in ["LENGTH(entry)", "FROM skiff_progress WHERE name = ?"] {
         *fault.0.lock() = Some(task);
         let last = put(&*server, "a", task).await;
         compact(&*server, last, false).await;
