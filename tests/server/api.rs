@@ -119,6 +119,14 @@ fn kubectl_finds_a_kubernetes() {
     let (found, said) = run(&host, "get deploy web", "");
     assert!(!found && said == "Error from server (NotFound): deployments.apps \"web\" not found", "{said}");
 
+    // Events share a lease, which may vanish.
+    let event = "apiVersion: v1\nkind: Event\nmetadata: {generateName: e-}\ninvolvedObject: {}";
+    good(&host, "create -f -", event);
+    for lease in host.etcdctl("lease list").expect("the leases").lines().skip(1) {
+        host.etcdctl(&format!("lease revoke {lease}")).expect("it is revoked");
+    }
+    good(&host, "create -f -", event);
+
     // All of it is in the store, where other tools look for it.
     let keys = host.etcdctl("get /registry/configmaps/default/ --prefix --keys-only").expect("the keys");
     assert!(keys.contains("/registry/configmaps/default/a"), "{keys}");

@@ -3,9 +3,10 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/storage/etcd3/lease_manager.go`.
 
+use skiff_store_api::ApiError;
 use tokio::sync::Mutex;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::object;
 use crate::storage::Storage;
 
@@ -42,4 +43,14 @@ impl EventLeases {
         *shared = Some(Shared { id, since: now, used: 1 });
         Ok(id)
     }
+
+    /// Stops reusing a lease.
+    pub(super) async fn forget(&self, id: i64) {
+        self.0.lock().await.take_if(|lease| lease.id == id);
+    }
+}
+
+/// Whether a write failed because its lease was revoked, or lost in a failover of the database.
+pub(super) fn is_lease_gone(error: &Error) -> bool {
+    error.to_string().ends_with(ApiError::LeaseNotFound.text())
 }

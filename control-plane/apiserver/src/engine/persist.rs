@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
+use super::event_ttl::is_lease_gone;
 use super::{Engine, Target, storage_prefix, subresource};
 use crate::error::Result;
 use crate::object;
@@ -85,7 +86,13 @@ impl Engine {
         let registration = if is_canonical { self.caches.register(resource, &stored, &text) } else { None };
         let stored = (form == ResponseForm::Object || !is_response).then_some(stored);
         let (prefix, key) = (storage_prefix(resource)?, target.key());
-        let revision = match self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await? {
+        let mut outcome = self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await;
+        if outcome.as_ref().is_err_and(is_lease_gone) {
+            self.leases.forget(lease).await;
+            let lease = self.lease(resource).await?;
+            outcome = self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await;
+        }
+        let revision = match outcome? {
             Outcome::Done(revision) => revision,
             Outcome::Changed(now) => return Ok(Attempt::Conflict(now)),
         };
