@@ -51,7 +51,7 @@ impl Layout {
         self.server.join("db/etcd")
     }
 
-    /// The parent of the current and pre-reset data directories.
+    /// The parent of the current and pre-reset data directories, and of an SQL datastore's replica.
     #[must_use]
     pub fn db(&self) -> PathBuf {
         self.server.join("db")

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use futures::future::BoxFuture;
 use skiff_health::{Area, Check};
 use skiff_net::serve::Stop;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::bootstrap::ca_rotation::NodeKind;
@@ -79,6 +80,8 @@ pub async fn sync_secrets(
     mut stop: Stop,
 ) {
     let (mut keys, mut loaded) = (String::new(), Vec::new());
+    let mut applied = supervisor.secrets.current().encryption.clone();
+    let mut losses = supervisor.lost_commits.get().cloned().unwrap_or_else(|| watch::channel(Vec::new()).1);
     let (cas_check, keys_check) = (Check::new(Area::Certificates), Check::new(Area::Server));
     loop {
         let synced = async {
@@ -94,7 +97,8 @@ pub async fn sync_secrets(
             tracing::debug!(problem, "failed to sync the cluster CAs; retrying");
         }
         sync_tokens(&supervisor).await;
-        if let Err(problem) = sync_encryption(&supervisor, api.as_ref(), &node, &mut keys).await {
+        if let Err(problem) = sync_encryption(&supervisor, api.as_ref(), &node, &mut applied, &mut keys).await
+        {
             tracing::warn!(problem, "failed to load the secrets encryption keys; retrying");
             keys_check.fail(format!("failed to load the secrets encryption keys: {problem}"));
         } else {
@@ -103,6 +107,8 @@ pub async fn sync_secrets(
         tokio::select! {
             () = stop.wait() => return,
             () = supervisor.secrets.changed() => {}
+            // The record of this server's keys may be among the lost commits.
+            Ok(()) = losses.changed() => keys.clear(),
             () = tokio::time::sleep(SYNC_INTERVAL) => {}
         }
     }
@@ -124,12 +130,13 @@ fn reload_changed_pki(
     Ok(())
 }
 
-/// Applies the current encryption keys and records that for the other servers; `recorded` is the digest
-/// recorded last.
+/// Applies the current encryption keys and records that for the other servers; `applied` are the keys
+/// applied last, and `recorded` is the digest recorded last.
 async fn sync_encryption(
     supervisor: &Supervisor,
     api: Option<&Arc<dyn ApiServerKeys>>,
     node: &str,
+    applied: &mut Encryption,
     recorded: &mut String,
 ) -> Result<(), String> {
     let encryption = &supervisor.secrets.current().encryption;
@@ -137,11 +144,20 @@ async fn sync_encryption(
     if *recorded == digest {
         return Ok(());
     }
+    if let Some(key) = applied.write_key_lost_from(encryption) {
+        tracing::warn!(
+            key = key.name,
+            "the datastore has lost an encryption key; storing it again for reading"
+        );
+        // The change starts the next round.
+        return supervisor.restore_lost_key(applied).await;
+    }
     if let Some(api) = api {
         api.set_encryption(encryption)?;
         // The record lets the re-encryption begin, after which the former keys are dropped.
         api.drain_writes().await;
     }
+    applied.clone_from(encryption);
     supervisor.record_encryption(node, encryption).await?;
     *recorded = digest;
     Ok(())

@@ -87,6 +87,7 @@ const OWN: &[Flag] = &[
     on(Database, "datastore-keyfile", Text, "", "Private key (PEM) for that certificate."),
     on(Database, "etcd-learner-timeout", Duration, "5m0s", "Remove a joining server (learner) that makes no progress for this long, so that others can join."),
     on(Database, "etcd-dead-member-timeout", Duration, "0s", "Remove a voting member that has been unreachable for this long, once a server that joined after its failure has caught up. At least 10s; 0 never removes one."),
+    on(Database, "datastore-stop-on-lost-commits", Bool, "false", "Stop serving until restarted when a failover of the SQL database has lost commits, instead of continuing without them."),
     on(Database, "datastore-max-idle-connections", Int, "20", "Maximum number of idle database connections; 0 uses the default, a negative value keeps none."),
     on(Database, "datastore-max-open-connections", Int, "0", "Maximum number of open database connections, at least 8; 0 or less chooses automatically."),
     on(Database, "datastore-connection-max-lifetime", Duration, "0s", "Maximum lifetime of a database connection; 0 for no limit."),

@@ -18,7 +18,7 @@ pub(crate) struct CacheSizes {
 }
 
 impl CacheSizes {
-    /// For the embedded datastore of `skiff server`, on a machine with this much memory. Its clients are API
+    /// For the member or SQL replica of `skiff server`, on a machine with this much memory. Its clients are API
     /// servers, whose watch caches hold the objects and their recent events already. Below 2 GiB the caches shrink
     /// with the machine.
     pub(crate) fn embedded(memory_bytes: u64) -> CacheSizes {

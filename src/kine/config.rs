@@ -37,6 +37,8 @@ pub(super) struct Config {
     pub(super) datastore: Datastore,
     /// Limits of the connection pool.
     pub(super) pool: PoolOptions,
+    /// Stop when the database has lost commits, instead of continuing without them.
+    pub(super) stop_on_lost_commits: bool,
     /// Migrate an older table's schema.
     pub(super) migrate_schema: bool,
     /// Where the replica is kept, if not in memory.
@@ -75,9 +77,9 @@ impl Config {
         )
         .map_err(|problem| format!("--endpoint: {problem}"))?;
         if let Datastore::Etcd(etcd) = &datastore {
+            warnings.extend(upstream::unused_flag(settings));
             upstream::check(etcd).map_err(|problem| format!("--endpoint: {problem}"))?;
         }
-        let mut warnings = settings.warnings.clone();
         let is_local = matches!(listen.scheme, Scheme::Unix | Scheme::Unixs)
             || listen.ip().is_some_and(|ip| ip.is_loopback());
         if !is_local && tls.ca.is_none() {
@@ -102,6 +104,7 @@ impl Config {
                 slow_warning: settings.duration("slow-sql-warning-threshold"),
                 ..pool(settings)?
             },
+            stop_on_lost_commits: settings.bool("datastore-stop-on-lost-commits"),
             migrate_schema: migration(settings)?,
             replica_dir: settings.path("replica-dir"),
             progress_interval: settings.duration("watch-progress-notify-interval").max(MIN_PROGRESS_INTERVAL),

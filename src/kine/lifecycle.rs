@@ -5,18 +5,16 @@ use std::time::Duration;
 
 use axum::Router;
 use skiff_kine_api::{ApiConfig, Direct};
-use skiff_sql::db::{self, Database, DbErrorKind, PoolOptions};
 use skiff_sql::endpoint::Endpoint as Datastore;
 use skiff_sql::{SqlConfig, SqlStore};
-use skiff_store::clock::SystemClock;
 use skiff_store::{Cluster, Store};
 use skiff_telemetry::profiling;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::config::Config;
-use super::{compaction, upstream};
-use crate::config::Endpoint;
+use super::{SqlDatastore, compaction, upstream};
+use crate::config::{CacheSizes, Endpoint};
 use crate::etcd::adapters;
 use crate::process;
 use skiff_net::serve::{Access, ConnectionOptions, Listener, Port, Stop, bind, bind_private, serve};
@@ -26,8 +24,6 @@ use skiff_net::tls::ServerTls;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for closing the store.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Retry interval for connecting to the database at startup.
-const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Resources opened before the database, so that a port in use or a bad certificate is reported
 /// first.
@@ -121,7 +117,6 @@ async fn open(config: &Config, stop: &Stop) -> Result<Served, String> {
 
 /// Waits for the database, and opens the store in it.
 async fn open_store(config: &Config) -> Result<Arc<SqlStore>, String> {
-    let db = connect(&config.datastore, &config.pool).await?;
     let mut sql = SqlConfig {
         replica_dir: config.replica_dir.clone(),
         migrate_schema: config.migrate_schema,
@@ -131,21 +126,15 @@ async fn open_store(config: &Config) -> Result<Arc<SqlStore>, String> {
     // As kine reports it: there are no peers, but clients expect an address.
     sql.member.client_ur_ls = vec![config.listen.to_string()];
     sql.member.peer_ur_ls = sql.member.client_ur_ls.clone();
-    SqlStore::open(db, sql, Arc::new(SystemClock::default())).await.map_err(|error| error.to_string())
-}
-
-/// A database that starts at the same time as this server may need a while.
-pub(crate) async fn connect(datastore: &Datastore, pool: &PoolOptions) -> Result<Arc<dyn Database>, String> {
-    loop {
-        match db::connect(datastore, pool).await {
-            Ok(db) => return Ok(db),
-            Err(error) if error.kind() == DbErrorKind::Unreachable => {
-                tracing::warn!(%error, "failed to connect to the database; will retry");
-                tokio::time::sleep(CONNECT_PAUSE).await;
-            }
-            Err(error) => return Err(error.to_string()),
-        }
-    }
+    let datastore = SqlDatastore {
+        endpoint: &config.datastore,
+        pool: &config.pool,
+        config: sql,
+        caches: CacheSizes::default(),
+        stop_on_lost_commits: config.stop_on_lost_commits,
+        refuse_k3s: false,
+    };
+    datastore.open().await
 }
 
 /// Starts the listeners and background tasks.

@@ -4,12 +4,13 @@
 mod compaction;
 mod config;
 mod lifecycle;
+mod open;
 pub(crate) mod upstream;
 
 use std::process::ExitCode;
 
 pub(crate) use config::pool;
-pub(crate) use lifecycle::connect;
+pub(crate) use open::SqlDatastore;
 
 use self::config::Config;
 use crate::cli::kine::KINE;

@@ -11,6 +11,7 @@ use skiff_kine_api::pass_through::{self, Endpoint, Options, TlsSource};
 use skiff_sql::endpoint::{EtcdEndpoint, TlsFiles};
 use tokio::sync::watch;
 
+use crate::cli::Settings;
 use skiff_net::serve::Stop;
 use skiff_net::tls::{KeyFiles, PeerClientTls, TlsOptions};
 
@@ -71,4 +72,10 @@ fn tls(files: &TlsFiles) -> Result<TlsSource, String> {
     };
     let tls: Arc<PeerClientTls> = PeerClientTls::load(&options)?;
     Ok(Arc::new(move || tls.config()))
+}
+
+/// The warning for a flag that an etcd cannot honour.
+pub(crate) fn unused_flag(settings: &Settings) -> Option<String> {
+    const FLAG: &str = "datastore-stop-on-lost-commits";
+    settings.bool(FLAG).then(|| format!("--{FLAG} has no effect: the datastore is not an SQL database"))
 }

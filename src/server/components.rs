@@ -54,6 +54,9 @@ pub(super) async fn start(
         config.metrics,
     );
     let _ = supervisor.description.set(describe::server(config, &identity.node));
+    if let Data::Sql(store) = data {
+        let _ = supervisor.lost_commits.set(store.lost_commits());
+    }
     let encryption = supervisor.secrets.current().encryption.clone();
     let api = api::start(config, &identity.supervisor, pki, data.store(), &encryption, stop)?;
     if let Some(api) = &api {
@@ -114,6 +117,9 @@ pub(super) async fn start(
     let heartbeats = LocalHeartbeats::default();
     if let Some(api) = api.clone() {
         start_api(config, identity, pki, api.clone(), &heartbeats, stop, ports).await?;
+        if let Some(losses) = supervisor.lost_commits.get() {
+            ports.spawn(super::lost_commits::record_events(api.clone(), losses.clone(), stop.clone()));
+        }
         let context = addons::Context { config, identity, api, supervisor: &supervisor, stop };
         addons::start(&context, ports).await?;
     }

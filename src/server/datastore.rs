@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use skiff_control_plane::etcd::remote::RemoteDatastore;
-use skiff_control_plane::k3s_datastore;
 use skiff_raft::Node;
 use skiff_remote::{Options, RemoteStore};
-use skiff_sql::db::PoolOptions;
 use skiff_sql::endpoint::{Endpoint as Datastore, EtcdEndpoint};
 use skiff_sql::{SqlConfig, SqlStore};
-use skiff_store::clock::SystemClock;
 use skiff_store::{Cluster, Store};
 use tokio::sync::watch;
 
+use super::config::Config;
+use crate::config::CacheSizes;
 use crate::etcd::Running;
-use crate::kine::{self, upstream};
+use crate::kine::{SqlDatastore, upstream};
 
 /// An open datastore.
 pub(super) enum Data {
@@ -33,14 +32,19 @@ impl Data {
     ///
     /// # Errors
     /// The connection settings are invalid, or the database is unusable or K3s's.
-    pub(super) async fn external(datastore: &Datastore, pool: &PoolOptions) -> Result<Data, String> {
+    pub(super) async fn external(datastore: &Datastore, config: &Config) -> Result<Data, String> {
         if let Datastore::Etcd(etcd) = datastore {
             return Data::etcd(etcd).map(Data::Etcd);
         }
-        let db = kine::connect(datastore, pool).await?;
-        k3s_datastore::refuse_database(db.as_ref(), datastore).await?;
-        let store = SqlStore::open(db, SqlConfig::default(), Arc::new(SystemClock::default())).await;
-        store.map(Data::Sql).map_err(|error| error.to_string())
+        let sql = SqlDatastore {
+            endpoint: datastore,
+            pool: &config.pool,
+            config: SqlConfig { replica_dir: Some(config.layout.db()), ..SqlConfig::default() },
+            caches: CacheSizes::embedded(skiff_kube::memory::limit()),
+            stop_on_lost_commits: config.stop_on_lost_commits,
+            refuse_k3s: true,
+        };
+        sql.open().await.map(Data::Sql)
     }
 
     fn etcd(etcd: &EtcdEndpoint) -> Result<Arc<RemoteStore>, String> {

@@ -80,7 +80,8 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
                 | Ended::AddressChanged
                 | Ended::Removed { was_serving: false })
         ) {
-            let (mut signals, dir) = (signals()?, config.layout.etcd());
+            let mut signals = signals()?;
+            let dir = if config.datastore.is_some() { config.layout.db() } else { config.layout.etcd() };
             tokio::select! {
                 () = closing::wait(&dir) => {}
                 _ = signals.next() => return Ok(()),

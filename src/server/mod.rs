@@ -15,6 +15,7 @@ pub(crate) mod drill;
 mod egress;
 mod identity;
 mod lifecycle;
+mod lost_commits;
 mod member;
 mod node;
 mod open;

@@ -21,7 +21,7 @@ use crate::etcd::Running;
 /// the cluster that is joined.
 pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<Pki>) -> Result<Data, Ended> {
     if let Some(datastore) = &config.datastore {
-        return Ok(Data::external(datastore, &config.pool).await?);
+        return Ok(Data::external(datastore, config).await?);
     }
     k3s_datastore::check_state_db(&config.layout, config.server.is_none() && !config.layout.has_member())
         .await?;

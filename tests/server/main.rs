@@ -3,6 +3,7 @@
 mod api;
 mod bench;
 mod clients;
+mod database_failover;
 mod datastores;
 mod degraded;
 mod differential;

@@ -13,7 +13,7 @@ const RELEASE: &str = include_str!("../../VERSION").trim_ascii();
 const NO_TRAEFIK: &str = "disable: traefik";
 
 /// Waits until the command exits with this code, and its report has these values at these JSON pointers.
-fn reports(host: &Host, flags: &[&str], code: i32, expected: &[(&str, Value)]) -> Value {
+pub(super) fn reports(host: &Host, flags: &[&str], code: i32, expected: &[(&str, Value)]) -> Value {
     let mut report = Value::Null;
     eventually(&format!("exit code {code} and {expected:?}"), || {
         let output = host.skiff(&[&["status", "-o", "json"], flags].concat());

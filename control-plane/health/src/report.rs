@@ -133,6 +133,20 @@ pub(crate) struct Datastore {
     /// Whether it answers linearizable reads.
     pub(crate) quorum: bool,
     pub(crate) alarms: Vec<String>,
+    /// Oldest first.
+    pub(crate) lost_commits: Vec<LossRow>,
+}
+
+/// Commits that an SQL database has lost. The cluster has continued, so they are no problem of the present.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LossRow {
+    pub(crate) detected_at: String,
+    pub(crate) age_seconds: u64,
+    pub(crate) kept_revision: i64,
+    pub(crate) served_revision: i64,
+    pub(crate) resumed_revision: i64,
+    pub(crate) message: String,
 }
 
 #[derive(Debug, Serialize)]

@@ -11,6 +11,8 @@ use crate::report::{AddonRow, AddonState, Datastore, Health, NodeRow, Report, Se
 const UNKNOWN: &str = "unknown";
 /// Of problems and of notes. The rest are counted; the JSON form has all.
 const MAX_ENTRIES: usize = 20;
+/// How long lost commits are shown; the JSON form has older ones too.
+const MAX_LOSS_AGE_SECONDS: u64 = 7 * 86_400;
 
 /// The report as `skiff status` prints it.
 pub fn page(report: &Report) -> String {
@@ -47,6 +49,10 @@ pub fn page(report: &Report) -> String {
         let holders =
             if address.holders.is_empty() { "no server".to_owned() } else { address.holders.join(", ") };
         rows.push(("Virtual IP", format!("{} on {holders}", address.name)));
+    }
+    let losses = report.datastore.iter().flat_map(|store| &store.lost_commits);
+    for loss in losses.filter(|loss| loss.age_seconds < MAX_LOSS_AGE_SECONDS) {
+        rows.push(("Lost commits", format!("at {}: {}", loss.detected_at, loss.message)));
     }
     let rows: Vec<[String; 2]> =
         rows.into_iter().map(|(key, text)| [format!("{key}:"), one_line(&text)]).collect();

@@ -138,12 +138,18 @@ pub struct SyncStatus {
 /// # Errors
 /// The datastore or a file operation failed. Retrying is safe.
 pub async fn sync(records: &Records, pki: &Pki, shared: &SharedSecrets) -> Result<SyncStatus, String> {
-    let Some((current, _)) = CaState::read(records).await? else {
-        return Ok(SyncStatus { news: false, has_old: false });
+    let (is_synced, has_old) = match CaState::read(records).await? {
+        Some((current, _)) => {
+            let is_same = pki.shared().is_ok_and(|files| current.is_of(&files));
+            (is_same && Secrets::stored(records, &shared.key()).await.is_ok(), !current.own.is_empty())
+        }
+        // There was no rotation, or the database has lost the first one, whose key this server still has.
+        None => {
+            let sealed = records.get(secrets::KEY).await.map_err(unavailable)?;
+            (sealed.is_none_or(|sealed| Secrets::open(&shared.key(), &sealed.value).is_ok()), false)
+        }
     };
-    let has_old = !current.own.is_empty();
-    let is_same = pki.shared().is_ok_and(|files| current.is_of(&files));
-    if is_same && Secrets::stored(records, &shared.key()).await.is_ok() {
+    if is_synced {
         return Ok(SyncStatus { news: false, has_old });
     }
     let config =

@@ -126,6 +126,22 @@ async fn running(records: &Records, pki: &Pki, token: &str) -> SharedSecrets {
 }
 
 #[tokio::test]
+async fn a_rotation_that_the_database_lost_is_undone() {
+    let dir = tempfile::tempdir().unwrap();
+    let (primary, standby, first) = (in_memory(), in_memory(), pki(dir.path(), "a"));
+    let shared = running(&primary, &first, "the-token").await;
+    for (key, record) in primary.list("/").await.unwrap() {
+        standby.change(&[Change::Put(format!("/{key}"), record.value)]).await.unwrap();
+    }
+    let old = first.shared().unwrap();
+    replace(&primary, &first, &shared, &Files::new(), false).await.unwrap();
+    assert!(takes(&primary, &first, &shared).await);
+    assert!(takes(&standby, &first, &shared).await);
+    assert_eq!(first.shared().unwrap(), old);
+    assert!(!takes(&standby, &first, &shared).await);
+}
+
+#[tokio::test]
 async fn rotated_cas_reach_every_server_and_the_old_ones_are_dropped_last() {
     let dir = tempfile::tempdir().unwrap();
     let records = in_memory();

@@ -1,4 +1,4 @@
-//! Waits for the embedded datastore to close between two runs of a server in one process. RocksDB closes when the
+//! Waits for the member or SQL replica to close between two runs of a server in one process. RocksDB closes when the
 //! last task drops its handle, which may be after the member has stopped, and cannot be opened until then.
 
 use std::path::Path;

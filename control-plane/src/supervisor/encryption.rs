@@ -124,6 +124,17 @@ impl Supervisor {
         crate::bootstrap::change(&self.records, &self.pki, &self.secrets, make).await.map(drop)
     }
 
+    /// Stores the write key of `applied` again, for reading, if the database has lost it. This server may have
+    /// encrypted Secrets with it since.
+    pub(crate) async fn restore_lost_key(&self, applied: &Encryption) -> Result<(), String> {
+        self.set_encryption(|stored| {
+            let mut restored = stored.clone();
+            restored.keys.extend(applied.write_key_lost_from(stored).cloned());
+            Ok(restored)
+        })
+        .await
+    }
+
     /// Re-encrypts all Secrets, then drops the old keys.
     async fn finish_encryption(self: Arc<Self>, skip: bool) {
         let Some(encrypt_again) = self.encrypt_again.get() else { return };

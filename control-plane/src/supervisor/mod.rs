@@ -51,8 +51,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any_service, connect, delete, get, post, put};
 use prometheus::TextEncoder;
 use serde::{Deserialize, Serialize};
+use skiff_sql::LostCommits;
 use skiff_store::{Cluster, Error};
 use skiff_token::wire;
+use tokio::sync::watch;
 
 pub use access::ClientCertificate;
 pub use ca_rotation::CaRotationRequest;
@@ -116,6 +118,8 @@ pub struct Supervisor {
     pub history: OnceLock<history::Handler>,
     /// What the status route says of this server.
     pub description: OnceLock<status::Description>,
+    /// The commits that the database has lost; set with an SQL datastore.
+    pub lost_commits: OnceLock<watch::Receiver<Vec<LostCommits>>>,
     readiness: readiness::Readiness,
     revocations: Arc<revocation::Revocations>,
     throttle: Throttle,
@@ -164,6 +168,7 @@ impl Supervisor {
             encrypt_again: OnceLock::new(),
             history: OnceLock::new(),
             description: OnceLock::new(),
+            lost_commits: OnceLock::new(),
             readiness: readiness::Readiness::default(),
             revocations,
             throttle,

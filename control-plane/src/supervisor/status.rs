@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use skiff_health::{Election, Fault};
+use skiff_sql::LostCommits;
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::scratch::free_bytes;
 use skiff_store::{Error, Status};
@@ -78,6 +79,31 @@ pub struct ServerStatus {
     pub faults: Vec<Fault>,
     /// The elections that it takes part in; `None` from an earlier release.
     pub elections: Option<Vec<Election>>,
+    /// The latest losses of an SQL datastore, oldest first.
+    pub lost_commits: Vec<Loss>,
+}
+
+/// Commits that an SQL database has lost.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Loss {
+    /// The last revision that the database kept.
+    pub kept_revision: i64,
+    /// The highest revision that a server is known to have served.
+    pub served_revision: i64,
+    /// The revision at which the cluster continued.
+    pub resumed_revision: i64,
+    /// When it was detected.
+    pub time: SystemTime,
+    /// All that in a sentence.
+    pub message: String,
+}
+
+impl Loss {
+    fn of(lost: &LostCommits) -> Loss {
+        let LostCommits { kept_revision, served_revision, resumed_revision, time, .. } = *lost;
+        Loss { kept_revision, served_revision, resumed_revision, time, message: lost.to_string() }
+    }
 }
 
 /// A server, as another one knows it.
@@ -142,6 +168,8 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
     let mut alarms: Vec<String> = store.alarms.iter().map(name).collect();
     alarms.sort();
     alarms.dedup();
+    let losses: Option<Vec<Loss>> =
+        supervisor.lost_commits.get().map(|losses| losses.borrow().iter().map(Loss::of).collect());
     Ok(Json(ServerStatus {
         description: supervisor.description.get().cloned().unwrap_or_default(),
         revision: store.revision,
@@ -158,6 +186,7 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
             .collect(),
         faults: skiff_health::faults(),
         elections: Some(skiff_health::elections()),
+        lost_commits: losses.unwrap_or_default(),
     }))
 }
 

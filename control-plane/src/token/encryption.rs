@@ -59,9 +59,12 @@ pub struct Key {
 impl Key {
     /// Generates a key; names are numbered so that none is reused.
     fn new(others: &[Key]) -> Result<Key, String> {
-        let number = |key: &Key| key.name.strip_prefix("key")?.parse::<u64>().ok();
-        let last = others.iter().filter_map(number).max().unwrap_or(0);
+        let last = others.iter().filter_map(Key::number).max().unwrap_or(0);
         Ok(Key { name: format!("key{}", last + 1), secret: STANDARD.encode(random::bytes::<32>()?) })
+    }
+
+    fn number(&self) -> Option<u64> {
+        self.name.strip_prefix("key")?.parse().ok()
     }
 
     /// The raw key.
@@ -152,6 +155,12 @@ impl Encryption {
         Ok(next)
     }
 
+    /// The key that encrypts writes, if `stored` predates it: the database has lost the commit that added it.
+    pub(crate) fn write_key_lost_from(&self, stored: &Encryption) -> Option<&Key> {
+        let newest = stored.keys.iter().filter_map(Key::number).max();
+        self.keys.first().filter(|key| self.enabled && key.number() > newest)
+    }
+
     /// The configuration after re-encryption; `keep` retains all old keys.
     #[must_use]
     pub fn finished(&self, keep: bool) -> Encryption {
@@ -170,6 +179,18 @@ mod tests {
 
     fn names(encryption: &Encryption) -> Vec<&str> {
         encryption.keys.iter().map(|key| key.name.as_str()).collect()
+    }
+
+    #[test]
+    fn a_key_is_lost_if_the_configuration_went_back_and_not_if_it_was_retired() {
+        let rotated = |from: &Encryption| {
+            from.step(Step::Prepare, false).unwrap().step(Step::Rotate, false).unwrap().finished(false)
+        };
+        let first = Encryption::from_the_beginning().unwrap();
+        let third = rotated(&rotated(&first));
+        assert_eq!(third.write_key_lost_from(&first).unwrap().name, "key3");
+        assert!(first.write_key_lost_from(&Encryption::default()).is_some());
+        assert!(first.write_key_lost_from(&third).is_none() && third.write_key_lost_from(&third).is_none());
     }
 
     #[test]

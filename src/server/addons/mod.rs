@@ -66,7 +66,11 @@ pub(super) async fn start(context: &Context<'_>, tasks: &mut JoinSet<()>) -> Res
         disabled.push(runtime::EMBEDDED_REGISTRY.to_owned());
     }
     let manifests = AddOns::new(api.clone(), config.layout.manifests(), disabled);
-    let deploy = manifests.with_packaged(packaged).await.run(stop.receiver());
+    let manifests = manifests.with_packaged(packaged).await;
+    let deploy = match context.supervisor.lost_commits.get() {
+        Some(losses) => manifests.run_with_resync(stop.receiver(), losses.clone()),
+        None => manifests.run(stop.receiver()),
+    };
     let helm_crds = helm::crds_served(context);
     tasks.spawn(async {
         helm_crds.await;

@@ -51,7 +51,12 @@ fn warn_of_unused(settings: &Settings, warnings: &mut Vec<String>) {
         ),
         (
             !is_external,
-            &["datastore-cafile", "datastore-certfile", "datastore-keyfile"],
+            &[
+                "datastore-cafile",
+                "datastore-certfile",
+                "datastore-keyfile",
+                "datastore-stop-on-lost-commits",
+            ],
             "--datastore-endpoint is not set",
         ),
     ];
@@ -82,6 +87,7 @@ pub(super) fn datastore(
     let datastore = Datastore::parse_in(&text, tls, &Environment::of_process(), warnings)
         .map_err(|problem| named(problem.to_string()))?;
     if let Datastore::Etcd(etcd) = &datastore {
+        warnings.extend(upstream::unused_flag(settings));
         let encrypted = |address: &String| address.starts_with("https") || address.starts_with("unixs");
         if etcd.tls.ca_file.is_none() && etcd.addresses.iter().any(encrypted) {
             return Err(

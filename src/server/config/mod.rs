@@ -92,6 +92,8 @@ pub(super) struct Config {
     pub(super) datastore: Option<Datastore>,
     /// The connections to a database.
     pub(super) pool: PoolOptions,
+    /// Stop when the database has lost commits, instead of continuing without them.
+    pub(super) stop_on_lost_commits: bool,
     /// The server's role.
     pub(super) role: Role,
     /// The configuration that must match on all servers.
@@ -231,6 +233,7 @@ impl Config {
             certificate_lifetime: certificate_lifetime(settings)?,
             datastore,
             pool: kine::pool(settings)?,
+            stop_on_lost_commits: settings.bool("datastore-stop-on-lost-commits"),
             role: match (settings.bool("disable-etcd"), settings.bool("disable-apiserver")) {
                 (true, _) => Role::ControlPlane,
                 (false, true) => Role::Store,

@@ -16,7 +16,7 @@ use crate::certificate::rfc3339;
 use crate::host::Local;
 use crate::probe::{Server, Tunnels};
 use crate::report::{
-    AddonRow, AddonState, Area, Certificate, Datastore, Health, LocalRow, NodeRow, Problem, Report,
+    AddonRow, AddonState, Area, Certificate, Datastore, Health, LocalRow, LossRow, NodeRow, Problem, Report,
     ServerRow, ServerState, Snapshot,
 };
 
@@ -227,6 +227,14 @@ impl Assessment<'_> {
             }
         }
         let leader = servers.iter().find(|server| server.peer.leader && quorum);
+        let losses = newest.lost_commits.iter().map(|loss| LossRow {
+            detected_at: rfc3339(loss.time),
+            age_seconds: self.now.duration_since(loss.time).unwrap_or_default().as_secs(),
+            kept_revision: loss.kept_revision,
+            served_revision: loss.served_revision,
+            resumed_revision: loss.resumed_revision,
+            message: loss.message.clone(),
+        });
         Some(Datastore {
             kind: newest.description.datastore.clone(),
             endpoint: newest.description.endpoint.clone(),
@@ -236,6 +244,7 @@ impl Assessment<'_> {
             voters: is_embedded.then(|| voters().count()),
             quorum,
             alarms: alarms.into_iter().cloned().collect(),
+            lost_commits: losses.collect(),
         })
     }
 

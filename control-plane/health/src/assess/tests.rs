@@ -56,6 +56,19 @@ fn lag_learners_and_alarms_degrade() {
 }
 
 #[test]
+fn lost_commits_are_shown_for_a_week_and_do_not_degrade() {
+    let losses = [8_u32, 6].map(|days| {
+        json!({"kept_revision": 1, "served_revision": 2, "resumed_revision": 9, "time": now() - DAY * days,
+               "message": format!("loss {days}")})
+    });
+    let observed = cluster(vec![server("s1", json!({"lost_commits": losses}))]);
+    let report = report(&observed, &Policy::default(), now());
+    let page = text::page(&report);
+    assert!(page.contains("loss 6") && !page.contains("loss 8"), "{page}");
+    assert_eq!((report.health, report.datastore.unwrap().lost_commits.len()), (Health::Healthy, 2));
+}
+
+#[test]
 fn an_outage_is_explained_whatever_is_checked_and_has_no_leader() {
     let mut servers = vec![server("s1", json!({})), server("s2", json!({}))];
     let first = servers[0].answer.as_mut().ok().unwrap();

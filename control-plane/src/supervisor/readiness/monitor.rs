@@ -42,7 +42,8 @@ impl Datastore for Records {
 
     async fn commits(&self) -> bool {
         let request = DeleteRangeRequest { key: PROBE_KEY.into(), ..Default::default() };
-        self.store().delete_range(request).await.is_ok()
+        // A database may commit this, which adds no row, and refuse every other write.
+        self.store().delete_range(request).await.is_ok() && self.store().write_fault().is_none()
     }
 
     fn storage_fault(&self) -> Option<String> {
