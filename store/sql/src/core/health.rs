@@ -180,7 +180,7 @@ impl DatabaseHealth {
         let state = self.state.lock();
         let fatal = state.fatal.as_ref().map(ToString::to_string);
         let failing = state.last_error.as_ref().map(|error| format!("the datastore is failing: {error}"));
-        let failing = failing.or_else(|| state.write_fault());
+        let failing = failing.or_else(|| state.write_fault()).filter(|_| fatal.is_none());
         fatal.into_iter().chain(state.replica_fault.clone()).chain(failing).collect()
     }
 

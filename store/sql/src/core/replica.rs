@@ -108,7 +108,10 @@ impl Replica {
                     false => confirm(session, dialect, last.index, writer).await?,
                 }
             }
-            self.apply(core, entries).await?;
+            self.apply(core, entries).await.map_err(|error| {
+                tracing::error!(%error, "failed to apply the log to the replica");
+                Failure::Behind
+            })?;
         }
         if core.position.borrow().primary != head.primary.id {
             core.position.send_modify(|position| position.set_primary(head.primary.id));

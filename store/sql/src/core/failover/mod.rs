@@ -9,6 +9,7 @@
 //!
 //! Not here: writing lost commits again. Their clients have been answered, but others may have acted without them.
 
+mod dump;
 mod record;
 mod replication;
 mod witness;
@@ -63,6 +64,11 @@ pub(crate) enum Refusal {
          set: restart this server to accept the datastore's state"
     )]
     LostCommits { served: i64, kept: i64 },
+    #[error(
+        "the datastore was rolled back by replacing its tables, as when a dump is loaded: once that has ended, restart \
+         this server to accept the datastore's state"
+    )]
+    TablesReplaced,
 }
 
 impl From<Refusal> for Error {
@@ -95,6 +101,8 @@ pub(crate) async fn reconcile(
     let head = read_primary(session, dialect).await?;
     let Some(action) = assess(session, &head, seen, accept).await? else { return Ok(()) };
     let lacks_commits = matches!(action, Action::Bump(record) if record.served > 0);
+    let is_running = !matches!(accept, Accept::All);
+    dump::check_whole(session, dialect, lacks_commits && is_running && !head.has_failed_over()).await?;
     if lacks_commits || head.has_failed_over() {
         replication::check_promoted(session, dialect, &head, lacks_commits).await?;
     }
@@ -148,10 +156,12 @@ async fn assess(
     }
     let mut records = Record::list(session).await?.into_iter();
     let missed = records.find(|record| record.resumed > seen.revision && head.index > seen.index);
-    let is_lost = match (log::writer_of(session, seen.index).await?, &seen.writer) {
-        (Some(found), Some(writer)) => found != *writer,
-        _ => missed.map_or(head.index, |record| record.index) < seen.index || head.revision < seen.revision,
-    };
+    let is_behind = head.index < seen.index || head.revision < seen.revision;
+    let is_lost = is_behind
+        || match (log::writer_of(session, seen.index).await?, &seen.writer) {
+            (Some(found), Some(writer)) => found != *writer,
+            _ => missed.is_some_and(|record| record.index < seen.index),
+        };
     let here = Record { index: head.index, kept: head.revision, resumed: 0, time: 0, served: 0 };
     let mut loss = None;
     if is_lost {

@@ -24,6 +24,9 @@ crate::on_each! {
     refused_writes_are_a_fault_until_they_work
 }
 
+crate::on_each! { @kind mariadb_dump MariaDb a_half_loaded_dump_stops_a_server }
+crate::on_each! { @kind postgres_dump Postgres a_dump_is_waited_for }
+
 const TABLES: [&str; 8] = [
     "skiff_head",
     "kine",
@@ -139,6 +142,30 @@ async fn a_database_far_behind_stops_a_server(base: Base) {
     let server = base.server().await;
     roll_back(&base).await;
     assert_stops(&server, "rolled back from revision 4 to 2, by more than").await;
+}
+
+async fn a_half_loaded_dump_stops_a_server(base: Base) {
+    let server = base.server().await;
+    put(&*server, "a", "1").await;
+    save(&base).await;
+    put(&*server, "a", "lost").await;
+    let swap = "RENAME TABLE kine TO k, saved_kine TO kine, skiff_head TO h, saved_skiff_head TO skiff_head";
+    run(base.database().await.as_ref(), swap).await;
+    assert_stops(&server, "by replacing its tables").await;
+}
+
+async fn a_dump_is_waited_for(base: Base) {
+    let (server, db) = (base.server().await, base.database().await);
+    put(&*server, "a", "1").await;
+    save(&base).await;
+    let served = put(&*server, "a", "lost").await;
+    run(db.as_ref(), "DROP TABLE skiff_version; CREATE TABLE skiff_version (LIKE saved_skiff_version)").await;
+    roll_back(&base).await;
+    expect_contains(&server.put(put_request("b", "")).await.unwrap_err().to_string(), "dump").unwrap();
+    run(db.as_ref(), "ALTER TABLE skiff_version ADD PRIMARY KEY (id)").await;
+    assert_eq!(contents(&server).await, ["a=1"]);
+    assert!(server.status().revision > served);
+    server.stop().await;
 }
 
 async fn so_does_another_cluster(base: Base) {
