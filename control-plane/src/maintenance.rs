@@ -18,6 +18,7 @@ use crate::snapshots::{SnapshotManager, TimeZone};
 use crate::supervisor::{Supervisor, write_files};
 use crate::token::Encryption;
 use crate::token::bootstrap;
+use crate::token::secrets::{self, Secrets};
 use crate::tunnels::NodeTunnels;
 
 /// How often the secrets and CAs, which another server may rotate, are synced.
@@ -42,6 +43,9 @@ pub trait ApiServerKeys: Send + Sync {
     /// # Errors
     /// A key is corrupt.
     fn set_encryption(&self, encryption: &Encryption) -> Result<(), String>;
+
+    /// Refuses writes of Secrets unless the datastore has `record` at `revision` or later.
+    fn require_stored_keys(&self, _record: &str, _revision: i64) {}
 
     /// Waits for the writes that may still use the keys from before [`ApiServerKeys::set_encryption`].
     fn drain_writes(&self) -> BoxFuture<'_, ()> {
@@ -153,6 +157,11 @@ async fn sync_encryption(
         return supervisor.restore_lost_key(applied).await;
     }
     if let Some(api) = api {
+        if supervisor.lost_commits.get().is_some() {
+            // An SQL database may lose these keys, and then take a Secret that only this process could read.
+            let Some(revision) = stored_revision(supervisor, &digest).await? else { return Ok(()) };
+            api.require_stored_keys(secrets::KEY, revision);
+        }
         api.set_encryption(encryption)?;
         // The record lets the re-encryption begin, after which the former keys are dropped.
         api.drain_writes().await;
@@ -161,6 +170,14 @@ async fn sync_encryption(
     supervisor.record_encryption(node, encryption).await?;
     *recorded = digest;
     Ok(())
+}
+
+/// The revision of the stored secrets, if their encryption keys have this digest.
+async fn stored_revision(supervisor: &Supervisor, digest: &str) -> Result<Option<i64>, String> {
+    let record = supervisor.records.get(secrets::KEY).await.map_err(|error| error.to_string())?;
+    let Some(record) = record else { return Ok(None) };
+    let stored = Secrets::open(&supervisor.secrets.key(), &record.value)?;
+    Ok((stored.encryption.digest() == digest).then_some(record.revision))
 }
 
 async fn sync_tokens(supervisor: &Supervisor) {

@@ -126,6 +126,10 @@ impl ApiServerKeys for KeyUpdater {
         Ok(())
     }
 
+    fn require_stored_keys(&self, record: &str, revision: i64) {
+        self.0.require_stored_keys(record, revision);
+    }
+
     fn drain_writes(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.0.drain_secret_writes())
     }

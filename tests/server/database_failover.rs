@@ -29,7 +29,7 @@ fn a_server_continues_after_lost_commits_and_reports_them_and_refused_writes() {
     let mut primary = host.inside(|| PostgresServer::start(Disk::Relaxed));
     let mut standby = host.inside(|| PostgresServer::standby_of(&primary, &[]));
     let endpoint = PostgresServer::endpoint_of(&[&primary, &standby], "skiff");
-    let flags = ["--datastore-endpoint", &endpoint, "--disable=traefik"];
+    let flags = ["--datastore-endpoint", &endpoint, "--disable=traefik", "--secrets-encryption"];
     host.start(&flags);
     host.ready();
     assert!(host.server_dir().join("db/replica").is_dir());
@@ -45,11 +45,17 @@ fn a_server_continues_after_lost_commits_and_reports_them_and_refused_writes() {
     let manifest = "apiVersion: v1\nkind: Namespace\nmetadata: {name: deployed}";
     std::fs::write(host.server_dir().join("manifests/mine.yaml"), manifest).unwrap();
     kubectl_says(&host, "get namespaces", "deployed");
+    assert!(host.skiff(&["secrets-encrypt", "rotate-keys"]).status.success());
     let lost = good(&host, "create configmap lost -o jsonpath={.metadata.resourceVersion}", "");
     primary.stop(Stop::Kill);
     host.inside(|| standby.resume());
     standby.promote();
 
+    // At once, while the server may still have the lost key.
+    eventually("a Secret is written", || {
+        let (created, said) = run(&host, "create secret generic after --from-literal=a=b", "");
+        ensure(created || said.contains("already exists"), said)
+    });
     kubectl_says(&host, LOSS_EVENTS, "Warning");
     let maps = "get --raw /api/v1/namespaces/default/configmaps";
     let has_only_kept = |list: String| ensure(list.contains("\"kept\"") && !list.contains("\"lost\""), &list);
@@ -65,6 +71,7 @@ fn a_server_continues_after_lost_commits_and_reports_them_and_refused_writes() {
     host.stop();
     host.start(&flags);
     host.ready();
+    assert_eq!(good(&host, "get secret after -o jsonpath={.data.a}", ""), "Yg==");
     let report = reports(&host, &CHECK, 0, &[]);
     let [loss] = &report["datastore"]["lostCommits"].as_array().unwrap()[..] else { panic!("{report:#}") };
     let [kept, served, resumed] =

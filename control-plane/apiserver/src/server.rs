@@ -272,6 +272,12 @@ impl ApiServer {
         self.engine.storage.drain_secret_writes().await;
     }
 
+    /// Refuses writes of Secrets unless the datastore has `record`, which holds their keys, at `revision` or later.
+    /// For a database that may lose its last commits.
+    pub fn require_stored_keys(&self, record: &str, revision: i64) {
+        self.engine.storage.require_stored_keys(record, revision);
+    }
+
     /// Sends events to the audit webhook until shutdown, and then those that are left. Returns at once without one.
     pub async fn run_audit_webhook(&self) {
         if let Some(webhook) = self.audit.as_ref().and_then(|audit| audit.webhook.as_ref()) {

@@ -160,6 +160,22 @@ impl Storage {
         drop(self.secret_writes.write().await);
     }
 
+    /// Lets Secrets be written only while the datastore has `record`, which holds their keys, at `revision` or later.
+    pub(crate) fn require_stored_keys(&self, record: &str, revision: i64) {
+        *self.stored_keys.write() = Some(pb::Compare {
+            result: pb::compare::CompareResult::Greater.into(),
+            target: pb::compare::CompareTarget::Mod.into(),
+            key: record.to_owned().into(),
+            target_union: Some(pb::compare::TargetUnion::ModRevision(revision - 1)),
+            ..Default::default()
+        });
+    }
+
+    /// That condition, for a write of `key`.
+    pub(super) fn keys_guard(&self, key: &[u8]) -> Option<pb::Compare> {
+        key.starts_with(SECRETS_FOLDER).then(|| self.stored_keys.read().clone()).flatten()
+    }
+
     /// Signals whenever the keys are replaced.
     pub(crate) fn watch_keys(&self) -> tokio::sync::watch::Receiver<()> {
         self.key_changes.subscribe()
@@ -355,6 +371,24 @@ mod tests {
             let read = storage.get("secrets", "x/7", false).await.unwrap().unwrap();
             assert_eq!(&read.value[..], b"{\"a\":1}");
         }
+    }
+
+    #[tokio::test]
+    async fn no_secret_is_written_while_the_datastore_lacks_its_key() {
+        use crate::storage::Outcome;
+        let storage = Storage::new(crate::testing::store());
+        let store_keys = async || {
+            let put = pb::PutRequest { key: "keys".into(), ..Default::default() };
+            storage.store.put(put).await.unwrap().header.unwrap().revision
+        };
+        let create = async |prefix| storage.put(prefix, "x/a", 0, b"{}".to_vec(), 0).await;
+        storage.require_stored_keys("keys", store_keys().await + 2);
+        let error = create("secrets").await.unwrap_err().to_string();
+        assert!(error.contains("encryption keys"), "{error}");
+        assert!(matches!(create("configmaps").await, Ok(Outcome::Done(_))));
+        store_keys().await;
+        assert!(matches!(create("secrets").await, Ok(Outcome::Done(_))));
+        assert!(matches!(create("secrets").await, Ok(Outcome::Changed(Some(_)))));
     }
 
     /// One that committed after the last pass of a re-encryption would lose its key.

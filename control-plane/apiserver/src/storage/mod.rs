@@ -64,6 +64,8 @@ pub struct Storage {
     key_changes: tokio::sync::watch::Sender<()>,
     /// Held for reading from a Secret's encryption to its commit.
     secret_writes: Arc<tokio::sync::RwLock<()>>,
+    /// See [`Storage::require_stored_keys`].
+    stored_keys: Arc<RwLock<Option<pb::Compare>>>,
 }
 
 impl Storage {
@@ -75,6 +77,7 @@ impl Storage {
             encryption: Arc::default(),
             key_changes: Default::default(),
             secret_writes: Arc::default(),
+            stored_keys: Arc::default(),
         }
     }
 
@@ -144,10 +147,12 @@ impl Storage {
             target_union: Some(TargetUnion::ModRevision(at)),
             ..Default::default()
         };
+        let guard = self.keys_guard(&key);
+        let is_guarded = guard.is_some();
         let look = Request::RequestRange(pb::RangeRequest { key, ..Default::default() });
         let operation = |request| vec![pb::RequestOp { request: Some(request) }];
         let reply = self.store.txn(pb::TxnRequest {
-            compare: vec![compare],
+            compare: [compare].into_iter().chain(guard).collect(),
             success: operation(request),
             failure: operation(look),
         });
@@ -160,6 +165,10 @@ impl Storage {
         }
         match reply.responses.pop().and_then(|response| response.response) {
             Some(Response::ResponseRange(mut found)) => {
+                if is_guarded && found.kvs.last().map_or(0, |kv| kv.mod_revision) == at {
+                    let why = "the datastore has lost a change of the encryption keys; try again";
+                    return Err(skiff_store_api::Error::Unavailable(why.to_owned()).into());
+                }
                 let found = self.decrypted(found.kvs.pop()).await?;
                 Ok(Outcome::Changed(found))
             }

@@ -9,6 +9,7 @@ mod finalizer;
 mod status;
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,6 +38,8 @@ struct Parsed {
     stored: Arc<Stored>,
     /// Without its schemas, which are most of it.
     crd: Crd,
+    /// With the schemas. A generation can repeat after the datastore has lost commits.
+    spec_hash: u64,
     /// Why its schemas are not structural.
     violations: Option<String>,
     /// The status that it should have.
@@ -45,8 +48,8 @@ struct Parsed {
 
 /// The resources of a CRD.
 struct Served {
-    /// What they were made from: the UID, the generation and the accepted names.
-    source: (Option<String>, Option<i64>, CustomResourceDefinitionNames),
+    /// What they were made from: the UID, the spec's hash and the accepted names.
+    source: (Option<String>, u64, CustomResourceDefinitionNames),
     resources: Vec<Arc<Resource>>,
 }
 
@@ -76,8 +79,10 @@ fn parse(mut all: Vec<Arc<Stored>>, known: Vec<Parsed>) -> Vec<Parsed> {
             load(&stored, |mut crd| {
                 let violations =
                     status::aggregate(crd.structural_errors().iter().map(ToString::to_string).collect());
+                let spec = serde_json::to_vec(&crd.spec).ok();
+                let spec_hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(spec);
                 crd.spec.versions.iter_mut().flatten().for_each(|version| version.schema = None);
-                Parsed { stored: stored.clone(), crd, violations, desired: Default::default() }
+                Parsed { stored: stored.clone(), crd, spec_hash, violations, desired: Default::default() }
             })
         })
     };
@@ -137,9 +142,9 @@ impl ApiServer {
     /// Updates the served resources to match the CRDs. Unchanged resources keep their caches.
     fn update_registry(&self, all: &[Parsed], served: &mut HashMap<String, Served>) {
         let (mut stale, mut changed) = (std::mem::take(served), false);
-        for Parsed { stored, crd, desired, .. } in all {
+        for Parsed { stored, crd, spec_hash, desired, .. } in all {
             let Some(names) = status::served_names(desired) else { continue };
-            let source = (crd.metadata.uid.clone(), crd.metadata.generation, names.clone());
+            let source = (crd.metadata.uid.clone(), *spec_hash, names.clone());
             let is_current = stale.get(stored.name()).is_some_and(|known| known.source == source);
             changed |= !is_current;
             let current = is_current.then(|| stale.remove(stored.name())).flatten().unwrap_or_else(|| {
