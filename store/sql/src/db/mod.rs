@@ -25,6 +25,7 @@ mod prefixed;
 mod primary;
 mod probe;
 mod relay;
+mod semi_sync;
 mod session;
 mod sqlite;
 mod value;

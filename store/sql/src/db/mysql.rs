@@ -14,13 +14,14 @@ use super::dialect::{Mariadb, Mysql};
 use super::pool::{Driver, Pool};
 use super::relay::MysqlDialer;
 use super::session::bounded;
-use super::{Database, DbError, DbErrorKind, Dialect, PoolOptions, Row, Value};
+use super::{Database, DbError, DbErrorKind, Dialect, PoolOptions, Row, Value, semi_sync};
 use crate::endpoint::{MysqlAddress, MysqlEndpoint, MysqlOptions, MysqlTls};
 
 /// TLS is required here.
 const INSECURE: &str = "3159";
 /// Unknown database.
 const NO_DATABASE: &str = "1049";
+const LOCK_WAIT_TIMEOUT: &str = "1205";
 
 /// What every session has: times in UTC, text as UTF-8, errors instead of
 /// silently changed data, and `||` and quotes as the server has them by default. A client that
@@ -82,6 +83,8 @@ struct MysqlDriver {
     certifies: AtomicBool,
     /// Whether it has no binary log, whose two-phase commit would make a commit durable before it is visible.
     shows_early: AtomicBool,
+    /// Whether any connection has found semi-synchronous replication.
+    semi_sync: AtomicBool,
     binlog_warning: Once,
     shown: String,
 }
@@ -100,6 +103,7 @@ pub(super) async fn connect(
         mariadb: false,
         certifies: AtomicBool::new(false),
         shows_early: AtomicBool::new(false),
+        semi_sync: AtomicBool::new(false),
         binlog_warning: Once::new(),
         shown: format!("the database {}", crate::endpoint::Endpoint::Mysql(endpoint.clone())),
     };
@@ -172,6 +176,17 @@ async fn create(driver: &MysqlDriver, endpoint: &MysqlEndpoint) -> Result<(), Db
 }
 
 impl MysqlDriver {
+    /// A Galera node outside the primary component reports a lock wait timeout for every causal read.
+    fn failed(&self, error: &sqlx::Error) -> DbError {
+        let error = failed(error);
+        match self.commit_needs_proof() && error.code() == Some(LOCK_WAIT_TIMEOUT) {
+            true => {
+                error.with_kind(DbErrorKind::ConnectionLost).with_advice("the node may have left its cluster")
+            }
+            false => error,
+        }
+    }
+
     fn bounds(&self) -> &'static Bounds {
         if self.certifies.load(Ordering::Relaxed) { &CERTIFIED } else { &ALONE }
     }
@@ -266,7 +281,8 @@ impl MysqlDriver {
         } else if value("rpl_semi_sync_source_enabled").or(value("rpl_semi_sync_master_enabled"))
             == Some("ON")
         {
-            self.simple(connection, "SET @skiff_semi_sync = 1").await?;
+            self.semi_sync.store(true, Ordering::Relaxed);
+            self.simple(connection, semi_sync::SET_UP).await?;
         }
         Ok(())
     }
@@ -313,7 +329,7 @@ impl Driver for MysqlDriver {
     ) -> BoxFuture<'a, Result<Vec<Row>, DbError>> {
         Box::pin(async move {
             let query = sqlx::query_with(AssertSqlSafe(sql.to_owned()), bind(args)?);
-            let rows = query.fetch_all(connection).await.map_err(|error| failed(&error))?;
+            let rows = query.fetch_all(connection).await.map_err(|error| self.failed(&error))?;
             rows.iter().map(|row| decode(row).map_err(|error| failed(&error))).collect()
         })
     }
@@ -326,7 +342,11 @@ impl Driver for MysqlDriver {
     ) -> BoxFuture<'a, Result<u64, DbError>> {
         Box::pin(async move {
             let query = sqlx::query_with(AssertSqlSafe(sql.to_owned()), bind(args)?);
-            query.execute(connection).await.map(|done| done.rows_affected()).map_err(|error| failed(&error))
+            query
+                .execute(connection)
+                .await
+                .map(|done| done.rows_affected())
+                .map_err(|error| self.failed(&error))
         })
     }
 
@@ -337,7 +357,7 @@ impl Driver for MysqlDriver {
     ) -> BoxFuture<'a, Result<u64, DbError>> {
         Box::pin(async move {
             let done = sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(connection).await;
-            done.map(|done| done.rows_affected()).map_err(|error| failed(&error))
+            done.map(|done| done.rows_affected()).map_err(|error| self.failed(&error))
         })
     }
 
@@ -372,6 +392,10 @@ impl Driver for MysqlDriver {
 
     fn wait_until_durable_sql(&self, name: &str) -> Option<(&'static str, Vec<Value>)> {
         Some((WAIT_FOR_LOCK, vec![Value::Text(self.commit_lock(name)?); 2]))
+    }
+
+    fn unconfirmed_sql(&self) -> Option<&'static str> {
+        (self.mariadb && self.semi_sync.load(Ordering::Relaxed)).then_some(semi_sync::UNCONFIRMED)
     }
 
     fn rollback_sql(&self) -> &'static str {

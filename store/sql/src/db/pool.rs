@@ -100,6 +100,10 @@ pub(super) trait Driver: Send + Sync + 'static {
     fn wait_until_durable_sql(&self, _name: &str) -> Option<(&'static str, Vec<Value>)> {
         None
     }
+    /// A query that has a row if a commit may have succeeded without the standby that it should have waited for.
+    fn unconfirmed_sql(&self) -> Option<&'static str> {
+        None
+    }
     /// Rolls back.
     fn rollback_sql(&self) -> &'static str {
         "ROLLBACK"

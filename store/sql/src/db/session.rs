@@ -150,7 +150,10 @@ impl<D: Driver> PooledSession<D> {
         // After an error nobody knows what is still open: only a success is
         // idle again.
         let ending = without_warning(self.pool.driver.simple(connection(&mut self.pooled)?, sql));
-        let result = call(&self.pool, (self.generation, self.limit), sql, ending).await;
+        let mut result = call(&self.pool, (self.generation, self.limit), sql, ending).await;
+        if sql != self.pool.driver.rollback_sql() {
+            result = self.if_confirmed(result).await;
+        }
         match &result {
             Ok(_) => self.state = if self.settle().await { State::Idle } else { State::Broken },
             // Undone for certain: rolling back clears the rest.
@@ -159,6 +162,21 @@ impl<D: Driver> PooledSession<D> {
         }
         self.writer = None;
         result.map(drop)
+    }
+
+    /// Leaves the outcome of a successful commit open, unless [`Driver::unconfirmed_sql`] finds nothing.
+    async fn if_confirmed(&mut self, committed: Result<u64, DbError>) -> Result<u64, DbError> {
+        let (Ok(_), Some(sql)) = (&committed, self.pool.driver.unconfirmed_sql()) else { return committed };
+        let query = self.pool.driver.query(connection(&mut self.pooled)?, sql, &[]);
+        let check = async {
+            let why = match query.await {
+                Ok(rows) if rows.is_empty() => return committed,
+                Ok(_) => "the database has committed without its semi-synchronous replica".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            Err(DbError::new(DbErrorKind::ConnectionLost, why))
+        };
+        call(&self.pool, (self.generation, self.limit), sql, check).await
     }
 
     /// Makes the session what it is between transactions; false where it cannot be used any more. That a
@@ -253,7 +271,8 @@ impl<D: Driver> Session for PooledSession<D> {
             if before == State::Idle {
                 statement = Box::pin(without_warning(statement));
             }
-            call(&self.pool, (self.generation, self.limit), sql, statement).await
+            let result = call(&self.pool, (self.generation, self.limit), sql, statement).await;
+            if before == State::Idle { self.if_confirmed(result).await } else { result }
         };
         self.leave(before, result.as_ref().err());
         self.unwrap(wrapped, result).await

@@ -44,6 +44,15 @@ async fn servers_on_two_nodes_share_one_order() {
     .await;
     assert_one_order(&bases).await;
     a_distant_server_gets_its_turn(&bases).await;
+    a_connection_to_a_node_without_quorum_is_not_reused(&bases[1]).await;
+}
+
+async fn a_connection_to_a_node_without_quorum_is_not_reused(base: &Base) {
+    let mut session = base.database().await.session().await.unwrap();
+    session.execute("SET GLOBAL wsrep_provider_options = 'gmcast.isolate=1'", &[]).await.unwrap();
+    until("reads fail", async || session.query("SELECT id FROM skiff_head", &[]).await.is_err()).await;
+    let error = session.query("SELECT 1", &[]).await.unwrap_err();
+    assert!(error.to_string().contains("failed earlier"), "{error}");
 }
 
 struct Distant;

@@ -21,8 +21,8 @@ impl Dialect for Mysql {
     /// on members of a replication group: one that left it is read-only, and
     /// behind. A reader of Aurora has only `innodb_read_only`.
     fn may_lag(&self) -> &'static str {
-        "CASE WHEN @@global.read_only IN ('0', 'OFF') AND @@global.innodb_read_only IN ('0', 'OFF') THEN 0 WHEN \
-         @skiff_group IS NULL THEN 1 ELSE 2 END"
+        "CASE WHEN CAST(@@global.read_only AS CHAR) IN ('0', 'OFF') AND CAST(@@global.innodb_read_only AS CHAR) IN \
+         ('0', 'OFF') THEN 0 WHEN @skiff_group IS NULL THEN 1 ELSE 2 END"
     }
 
     fn primary_id(&self) -> &'static str {
