@@ -4,10 +4,9 @@ use std::io::Write;
 
 use serde_json::json;
 use skiff_backup::{Change, Error};
-use skiff_control_plane::snapshots::resolve_name;
 
 use super::progress::Bar;
-use super::{Invocation, Subcommand};
+use super::{Invocation, Subcommand, select};
 
 pub(super) const DIFF: Subcommand = Subcommand {
     names: &["diff"],
@@ -21,8 +20,8 @@ async fn diff(invocation: &Invocation) -> Result<String, String> {
         return Err("specify two snapshots; skiff etcd-snapshot ls lists them".to_owned());
     };
     let repository = invocation.repository()?;
-    let older = resolve_name(&repository, older).await.map_err(|error| error.to_string())?;
-    let newer = resolve_name(&repository, newer).await.map_err(|error| error.to_string())?;
+    let older = select(&repository, older).await.map_err(|error| error.to_string())?.name;
+    let newer = select(&repository, newer).await.map_err(|error| error.to_string())?.name;
     let as_json = invocation.settings.text("output") == "json";
     let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
     // There may be millions of changes, so they are streamed.

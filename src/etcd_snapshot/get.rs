@@ -1,6 +1,7 @@
 //! `skiff etcd-snapshot get`
 
 use std::io::ErrorKind;
+use std::path::Path;
 
 use skiff_apiserver::storage::EncryptionConfig;
 use skiff_control_plane::token;
@@ -9,7 +10,7 @@ use skiff_history::snapshot::{Format, Get};
 use skiff_history::text::printable;
 use skiff_token::Token;
 
-use super::{Invocation, Subcommand};
+use super::{Invocation, Subcommand, select};
 use crate::history::{namespace_hint, read_progress, selector};
 
 pub(super) const GET: Subcommand = Subcommand {
@@ -40,9 +41,16 @@ async fn get(invocation: &Invocation) -> Result<String, String> {
             EncryptionConfig::parse(&text).map_err(|error| format!("{path}: {error}"))?
         }
     };
+    let (mut repository, mut snapshot) = (invocation.repository_of(snapshot)?, snapshot.clone());
+    if snapshot.starts_with("s3://") || !snapshot.contains('/') && !Path::new(&snapshot).is_file() {
+        let name = snapshot.split_off(snapshot.rfind('/').map_or(0, |slash| slash + 1));
+        let selection = select(&repository, &name).await.map_err(|error| error.to_string())?;
+        snapshot.push_str(&selection.name);
+        repository = selection.repository;
+    }
     let get = Get {
-        repository: invocation.repository_of(snapshot)?,
-        snapshot: snapshot.clone(),
+        repository,
+        snapshot,
         selector: selector(settings, target)?,
         format: match settings.text("output") {
             "json" => Format::Json,

@@ -5,6 +5,7 @@
 //!
 //! Each subcommand has a file here and an entry in [`SUBCOMMANDS`].
 
+mod arguments;
 mod client;
 mod delete;
 mod diff;
@@ -24,10 +25,12 @@ use std::process::ExitCode;
 use futures::future::LocalBoxFuture;
 use skiff_backup::Repository;
 use skiff_control_plane::layout::Layout;
+use skiff_control_plane::reset::Until;
+use skiff_control_plane::snapshots::Selection;
 
 use crate::cli::snapshots::ETCD_SNAPSHOT;
 use crate::cli::{self, Origin, Reader, Settings, help, nearest};
-use crate::server::snapshots::{places, places_of, repository_of};
+use crate::server::snapshots::{places_of, repository_for};
 use crate::{USAGE, remote};
 
 /// All subcommands, in the order of `--help`.
@@ -60,6 +63,8 @@ struct Invocation {
     settings: Settings,
     /// The positional arguments after the subcommand.
     args: Vec<String>,
+    /// All arguments, as the user gave them.
+    original: Vec<String>,
 }
 
 impl Invocation {
@@ -77,13 +82,24 @@ impl Invocation {
 
     /// The configured snapshot directory and bucket.
     fn repository(&self) -> Result<Repository, String> {
-        places(&self.settings, &self.layout())?.repository().map_err(|error| error.to_string())
+        self.repository_of("")
     }
 
     /// The repository that holds one snapshot, given by name or `s3://` URL.
     fn repository_of(&self, snapshot: &str) -> Result<Repository, String> {
-        repository_of(&places_of(&self.settings, &self.layout(), snapshot)?, snapshot)
+        repository_for(&places_of(&self.settings, &self.layout(), snapshot)?, &self.layout(), snapshot)
     }
+}
+
+/// Resolves a snapshot argument, and prints the warnings.
+async fn select(repository: &Repository, argument: &str) -> skiff_backup::Result<Selection> {
+    let selection = Selection::new(repository, argument, Until::End).await?;
+    warn(&selection.warnings);
+    Ok(selection)
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| eprintln!("WARNING: {warning}"));
 }
 
 /// Runs the command with these arguments.
@@ -92,6 +108,14 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if arguments.next_if(|first| restore::RESTORE.names.contains(&first.as_str())).is_some() {
         return restore::main(arguments);
     }
+    let original: Vec<String> = arguments.collect();
+    let arguments = match arguments::prepare(&original) {
+        Ok(arguments) => arguments.into_iter(),
+        Err(error) => {
+            eprintln!("{}: {error}", ETCD_SNAPSHOT.command);
+            return ExitCode::FAILURE;
+        }
+    };
     let parsed = cli::client::parse(Reader::Client, &ETCD_SNAPSHOT, help::etcd_snapshot, arguments);
     let (settings, mut words) = match parsed {
         Ok((settings, words)) => (settings, words.into_iter()),
@@ -114,7 +138,7 @@ pub(crate) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     if matches!(settings.text("output"), "wide" | "name") && subcommand.names != get::GET.names {
         return usage_error(&format!("--output {} is only for get", settings.text("output")));
     }
-    let invocation = Invocation { settings, args: words.collect() };
+    let invocation = Invocation { settings, args: words.collect(), original };
     match remote::wait_for(unless_interrupted((subcommand.run)(&invocation))) {
         Ok(text) => {
             print!("{text}");

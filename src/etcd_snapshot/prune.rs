@@ -29,7 +29,9 @@ async fn prune(invocation: &Invocation) -> Result<String, String> {
     let keep = i64::try_from(keep).unwrap_or(i64::MAX);
     let done: Done = invocation.call(Operation::Prune, vec![name], Some(keep)).await?;
     match done.deleted.is_empty() && done.problems.is_empty() {
-        true => Ok(format!("nothing to delete: there are at most {keep} snapshots\n")),
+        true => {
+            Ok(format!("nothing to delete: there are at most {keep} snapshots of this cluster and epoch\n"))
+        }
         false => summarize(done),
     }
 }

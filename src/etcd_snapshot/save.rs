@@ -1,9 +1,10 @@
 //! `skiff etcd-snapshot save`
 
+use serde::Deserialize;
 use skiff_control_plane::snapshots::{Done, Operation};
 
 use super::client::summarize;
-use super::{Invocation, Subcommand};
+use super::{Invocation, Subcommand, warn};
 
 pub(super) const SAVE: Subcommand = Subcommand {
     names: &["save"],
@@ -12,9 +13,18 @@ pub(super) const SAVE: Subcommand = Subcommand {
     run: |invocation| Box::pin(save(invocation)),
 };
 
+#[derive(Deserialize)]
+struct Saved {
+    #[serde(flatten)]
+    done: Done,
+    #[serde(default)]
+    warnings: Vec<String>,
+}
+
 async fn save(invocation: &Invocation) -> Result<String, String> {
     invocation.no_args()?;
     let name = invocation.settings.text("name").to_owned();
-    let done: Done = invocation.call(Operation::Save, vec![name], None).await?;
-    summarize(done)
+    let saved: Saved = invocation.call(Operation::Save, vec![name], None).await?;
+    warn(&saved.warnings);
+    summarize(saved.done)
 }

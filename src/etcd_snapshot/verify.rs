@@ -1,10 +1,9 @@
 //! `skiff etcd-snapshot verify`
 
 use serde_json::json;
-use skiff_control_plane::snapshots::resolve_name;
 
 use super::progress::Bar;
-use super::{Invocation, Subcommand, output};
+use super::{Invocation, Subcommand, output, select};
 
 pub(super) const VERIFY: Subcommand = Subcommand {
     names: &["verify"],
@@ -22,9 +21,15 @@ async fn verify(invocation: &Invocation) -> Result<String, String> {
     let mut errors = Vec::new();
     for name in &invocation.args {
         let verified = async {
-            let name = resolve_name(&repository, name).await?;
-            let report = repository.verify(&name, &Bar::new()).await;
-            report.map(|report| (name, report))
+            let selection = select(&repository, name).await?;
+            // `newest` is only as good as the files that it builds on.
+            if selection.name != *name {
+                for link in selection.chain()?.iter().filter(|link| link.name != selection.name) {
+                    selection.repository.verify(&link.name, &Bar::new()).await?;
+                }
+            }
+            let report = selection.repository.verify(&selection.name, &Bar::new()).await;
+            report.map(|report| (selection.name, report))
         };
         match verified.await {
             Ok(report) => reports.push(report),

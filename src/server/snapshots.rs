@@ -7,7 +7,7 @@ use skiff_apimachinery::validation::dns1123_subdomain;
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
 use skiff_control_plane::layout::Layout;
-pub(crate) use skiff_control_plane::snapshots::repository_of;
+pub(crate) use skiff_control_plane::snapshots::repository_for;
 use skiff_control_plane::snapshots::{
     S3, S3Url, Schedule, Settings as Snapshots, SnapshotStorage, TimeZone, inherited_retention,
 };
@@ -67,18 +67,10 @@ pub(super) fn snapshots(settings: &Settings, layout: &Layout) -> Result<(Snapsho
     Ok((snapshots, zone))
 }
 
-/// Snapshot storage. [`SnapshotStorage::repository`] builds a repository from it.
-///
-/// # Errors
-/// A flag is invalid; the message names it.
-pub(crate) fn places(settings: &Settings, layout: &Layout) -> Result<SnapshotStorage, String> {
-    places_of(settings, layout, "")
-}
-
 /// One snapshot's location, for a command that reads it without a server: an `s3://` URL overrides the configured bucket and directory.
 ///
 /// # Errors
-/// As [`places`].
+/// A flag is invalid; the message names it.
 pub(crate) fn places_of(
     settings: &Settings,
     layout: &Layout,

@@ -229,6 +229,16 @@ fn a_full_disk_is_told_and_does_not_stop_the_server() {
         entries => Err(format!("{entries:?}")),
     });
     host.stop();
+
+    host.script(&format!("umount {}", disk.display()));
+    host.start(&[]);
+    host.ready();
+    let refused = snapshot(&host, &["save"]).expect_err("the disk is gone");
+    assert!(refused.contains("which is not mounted"), "{refused}");
+    assert!(host.script(&format!("ls -A {}", disk.display())).is_empty(), "files below the mount point");
+    host.script(&format!("mount -t tmpfs -o size=400m tmpfs {}", disk.display()));
+    snapshot(&host, &["save"]).expect("the disk is back");
+    host.stop();
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Finds the state at a point. A time or a revision that cannot be read is an error, never an older state.
 
-use skiff_backup::Target;
-use skiff_control_plane::reset::NEWEST;
-use skiff_control_plane::snapshots::resolve_name;
+use skiff_control_plane::reset::{NEWEST, Until};
+use skiff_control_plane::snapshots::Selection;
 
 use crate::archive::Chain;
 use crate::changes::is_terminating;
@@ -44,11 +43,14 @@ impl Cluster<'_> {
     fn named(&mut self, name: &str) -> Result<Chain> {
         let (task, repository) = (self.reader.task, self.reader.repository);
         self.problems.extend(self.bucket_error.take());
-        let target = match name {
-            NEWEST => Target::Newest,
-            name => Target::Snapshot(task.wait(resolve_name(repository, name))??),
+        // The history is that of the running cluster.
+        let argument = match (name, repository.cluster()) {
+            (NEWEST, Some(cluster)) => format!("{NEWEST}:{cluster}"),
+            _ => name.to_owned(),
         };
-        let files = task.wait(repository.chain(&target))??;
+        let selection = task.wait(Selection::new(repository, &argument, Until::End))??;
+        let files = selection.chain()?;
+        self.problems.extend(selection.warnings);
         Chain::new(files).ok_or_else(|| Error::NotFound(format!("snapshot {name}")))
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use skiff_backup::place::{Folder, check_name};
-use skiff_backup::{Info, Notes, Repository, Silent, Target};
+use skiff_backup::{Info, Notes, Repository, Silent};
 use skiff_net::process::{DirLock, lock_for_reading};
 use skiff_raft::offline::{MemberFiles, MemberState};
 use skiff_store::engine::Engine;
@@ -25,7 +25,7 @@ use super::request::{Restore, Until};
 use crate::bootstrap::is_ours;
 use crate::files;
 use crate::layout::Layout;
-use crate::snapshots::resolve_name;
+use crate::snapshots::{Selection, rfc3339};
 
 /// The key range of bootstrap data, in both K3s and Skiff.
 const BOOTSTRAP: (&[u8], &[u8]) = (b"/bootstrap/", b"/bootstrap0");
@@ -57,6 +57,10 @@ pub struct SnapshotChain {
     pub(super) k3s_records: usize,
     /// Objects whose key is not restored.
     pub(super) encrypted: Option<EncryptedObjects>,
+    /// The time that the restored data reaches, in Unix milliseconds, if the snapshots record it.
+    pub(super) reached: Option<i64>,
+    /// Why these snapshots may not be the ones that the user expects.
+    pub(super) warnings: Vec<String>,
     _fetched: Scratch,
 }
 
@@ -95,14 +99,22 @@ impl Source {
     ) -> Result<Source, String> {
         let fetched = Scratch::new(scratch.to_owned());
         files::make_dir(scratch)?;
-        let (repository, chain) = find_chain(repository, scratch, restore).await?;
+        let (selection, chain) = select_chain(repository, scratch, restore).await?;
         let name = chain.last().map(|info| info.location.clone()).unwrap_or_default();
         // A compressed file can be much larger once unpacked, so check again afterwards.
         disk_space::check(scratch, chain.iter().map(|info| info.size).sum())?;
         let (mut files, mut size) = (Vec::new(), 0);
         for (number, info) in chain.into_iter().enumerate() {
             let path = scratch.join(number.to_string());
-            repository.fetch(&info.name, &path, &Silent).await.map_err(|error| error.to_string())?;
+            let copied = selection.repository.fetch(&info.name, &path, &Silent).await;
+            copied.map_err(|error| match selection.before(&info) {
+                Some(older) => format!(
+                    "{error}. To use the older {} of {}, specify that name",
+                    older.name,
+                    rfc3339(older.created)
+                ),
+                None => error.to_string(),
+            })?;
             size += path.metadata().map_err(|e| format!("{}: {e}", path.display()))?.len();
             files.push((info.name, path));
         }
@@ -115,6 +127,8 @@ impl Source {
             revision: 0,
             k3s_records: 0,
             encrypted: None,
+            reached: None,
+            warnings: selection.warnings,
             _fetched: fetched,
         })))
     }
@@ -158,6 +172,16 @@ pub async fn find_chain(
     scratch: &Path,
     restore: &Restore,
 ) -> Result<(Repository, Vec<Info>), String> {
+    let (selection, chain) = select_chain(repository, scratch, restore).await?;
+    selection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok((selection.repository, chain))
+}
+
+async fn select_chain(
+    repository: &Repository,
+    scratch: &Path,
+    restore: &Restore,
+) -> Result<(Selection, Vec<Info>), String> {
     let path = Path::new(restore.path.strip_prefix("file://").unwrap_or(&restore.path));
     let failed = |e: std::io::Error| format!("{}: {e}", path.display());
     if path.is_file() {
@@ -165,15 +189,17 @@ pub async fn find_chain(
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // Its parents are in the same directory. Other tools may use names that a backend rejects.
         let (folder, name) = match check_name(&name) {
-            Ok(()) => (path.parent().unwrap_or(Path::new("/")).to_owned(), name),
-            Err(_) => {
+            Ok(()) if name != NEWEST => (path.parent().unwrap_or(Path::new("/")).to_owned(), name),
+            _ => {
                 std::os::unix::fs::symlink(&path, scratch.join("named")).map_err(failed)?;
                 (scratch.to_owned(), "named".to_owned())
             }
         };
-        let beside = repository.clone().with_first(Arc::new(Folder::new(folder)));
-        let chain = beside.chain(&Target::Snapshot(name)).await.map_err(|error| error.to_string())?;
-        return Ok((beside, chain));
+        let beside = repository.clone().with_first(Arc::new(Folder::new(folder))).with_cluster(None);
+        let selection =
+            Selection::new(&beside, &name, Until::End).await.map_err(|error| error.to_string())?;
+        let chain = selection.chain().map_err(|error| error.to_string())?;
+        return Ok((selection, chain));
     }
     let is_url = restore.path.contains("://");
     if restore.path.contains('/') && !is_url {
@@ -186,16 +212,10 @@ pub async fn find_chain(
         false => error.to_string(),
     };
     let name = restore.path.rsplit('/').next().unwrap_or_default();
-    let target = match restore.until {
-        _ if name != NEWEST => {
-            Target::Snapshot(resolve_name(repository, name).await.map_err(|error| error.to_string())?)
-        }
-        Until::End => Target::Newest,
-        Until::Revision(revision) => Target::Revision(revision),
-        Until::Time(at) => Target::Time(at),
-    };
-    let chain = repository.chain(&target).await.map_err(with_hint)?;
-    Ok((repository.clone(), chain))
+    let selection =
+        Selection::new(repository, name, restore.until).await.map_err(|error| error.to_string())?;
+    let chain = selection.chain().map_err(with_hint)?;
+    Ok((selection, chain))
 }
 
 /// The snapshot name that selects the newest snapshot, or whichever reaches the target revision or time.
@@ -204,7 +224,8 @@ pub const NEWEST: &str = "newest";
 impl SnapshotChain {
     fn fill(&mut self, dir: &Path) -> Result<(), Error> {
         let mut chain = Vec::new();
-        let mut moments = Vec::new();
+        let (mut moments, mut ends) = (Vec::new(), Vec::new());
+        let mut origins = Vec::new();
         for (name, path) in &self.files {
             let file = File::open(path).map_err(|e| Error::Storage(format!("{name}: {e}")))?;
             let snapshot = EtcdSnapshot::open(file, Checksum::Compare)?;
@@ -213,14 +234,34 @@ impl SnapshotChain {
             if let Some(notes) = notes {
                 moments.extend(notes.moments.iter().map(|moment| (moment.at, moment.revision)));
                 moments.push((notes.created + MAX_QUEUE_MILLIS, snapshot.revision()));
+                ends.push((notes.created, snapshot.revision()));
+                origins.extend(notes.origin);
             }
             chain.push(snapshot);
+        }
+        if origins.windows(2).any(|pair| !pair[0].is_same_history(&pair[1])) {
+            return Err(Error::Other("it builds on a snapshot of another cluster or epoch".to_owned()));
         }
         let until = match self.until {
             Until::End => None,
             Until::Revision(revision) => Some(revision),
             Until::Time(at) => Some(revision_at(&moments, at)?),
         };
+        let end = ends.last().map(|(created, _)| *created);
+        self.reached = match self.until {
+            Until::End => end,
+            Until::Time(at) => end.min(Some(at)),
+            Until::Revision(revision) => time_of(&[moments, ends].concat(), revision),
+        };
+        if let (Until::Time(at), Some(end)) = (self.until, end)
+            && at - end > 1000
+        {
+            self.warnings.push(format!(
+                "the data reaches only {}, not the requested {}",
+                rfc3339(end),
+                rfc3339(at)
+            ));
+        }
         std::fs::create_dir(dir).map_err(|e| Error::Storage(format!("{}: {e}", dir.display())))?;
         let engine = open(dir)?;
         fill_chain(&chain, until, engine.clone())?;
@@ -248,6 +289,12 @@ fn revision_at(moments: &[(i64, i64)], at: i64) -> Result<i64, Error> {
     before.max().ok_or_else(|| {
         Error::Other("it does not go back to that time; try an earlier snapshot, or --to-revision".to_owned())
     })
+}
+
+/// When a revision was first seen to be written; unknown if it is older than all moments.
+fn time_of(moments: &[(i64, i64)], revision: i64) -> Option<i64> {
+    let first = moments.iter().filter(|(_, seen)| *seen >= revision).map(|(then, _)| *then).min();
+    first.filter(|_| moments.iter().any(|(_, seen)| *seen <= revision))
 }
 
 pub(super) fn open(dir: &Path) -> Result<Arc<RocksEngine>, Error> {
@@ -288,5 +335,6 @@ mod tests {
             assert_eq!(revision_at(&moments, at).unwrap(), revision, "{at}");
         }
         assert!(revision_at(&moments, 9).is_err());
+        assert_eq!([99, 100, 101].map(|revision| time_of(&moments, revision)), [None, Some(10), Some(30)]);
     }
 }

@@ -8,13 +8,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use skiff_backup::{Error, Info, Kind, Moment, Notes, Result, Save, Silent};
+use skiff_backup::{Entry, Error, Info, Kind, Moment, Notes, Origin, Result, Save, Silent};
 use skiff_health::Check;
 use skiff_store::{ApiError, Error as StoreError};
 use tokio::time::Instant;
 
 use super::manager::SaveOptions;
-use super::retention::{prune_archives, remove};
+use super::retention::{Prunable, is_full, remove};
 use super::s3_queue::S3Task;
 use super::{SnapshotManager, metrics, now};
 
@@ -68,6 +68,8 @@ pub(super) struct Archive<'a> {
     manager: &'a SnapshotManager,
     interval: Duration,
     chain: Option<Chain>,
+    /// The origin of the chain's files. Another epoch or token starts a new chain.
+    origin: Option<Origin>,
     /// Revisions and when they were sampled, from the chain's base on.
     moments: Vec<Moment>,
     /// When the oldest unarchived change was seen.
@@ -77,7 +79,15 @@ pub(super) struct Archive<'a> {
 
 impl<'a> Archive<'a> {
     pub(super) fn new(manager: &'a SnapshotManager, interval: Duration) -> Archive<'a> {
-        Archive { manager, interval, chain: None, moments: Vec::new(), waiting: None, moved: false }
+        Archive {
+            manager,
+            interval,
+            chain: None,
+            origin: None,
+            moments: Vec::new(),
+            waiting: None,
+            moved: false,
+        }
     }
 
     /// Archives what changes until something fails.
@@ -141,6 +151,12 @@ impl<'a> Archive<'a> {
         if self.manager.store.vitals().revision <= chain.last().revision {
             return Ok(());
         }
+        if self.manager.origin().await? != self.origin {
+            tracing::info!(
+                "changes are archived on top of a new snapshot: the epoch or the token has changed"
+            );
+            return self.begin().await;
+        }
         let (whole, parent) = (chain.whole.name.clone(), chain.last().clone());
         for name in [&whole, &parent.name] {
             if self.manager.own.folder.find(name).await?.is_none() {
@@ -177,6 +193,7 @@ impl<'a> Archive<'a> {
         let manager = self.manager;
         let (now, second) = manager.stamp();
         let mut notes = Notes::new(&manager.node, now);
+        notes.origin.clone_from(&self.origin);
         notes.parent = Some(parent.name.clone());
         notes.moments =
             self.moments.iter().filter(|moment| moment.revision > parent.revision).copied().collect();
@@ -230,7 +247,7 @@ impl<'a> Archive<'a> {
         }
         remove(self.manager.own.folder.as_ref(), &[], &names).await?;
         // Keep the samples that a newer full snapshot would need as the base.
-        let whole = self.manager.newest.borrow().as_ref().map_or(i64::MAX, |info| info.revision);
+        let whole = self.manager.newest.borrow().as_ref().map_or(i64::MAX, |entry| entry.info.revision);
         let base = chain.base.revision.min(whole.max(chain.whole.revision));
         self.moments.retain(|moment| moment.revision >= base);
         Ok(())
@@ -239,7 +256,13 @@ impl<'a> Archive<'a> {
     /// Rebases on a newer full snapshot, once the increments have reached it.
     async fn take_over(&mut self) -> Result<()> {
         let Some(chain) = &self.chain else { return Ok(()) };
-        let newest = self.manager.newest.borrow().as_ref().map(Link::of);
+        let newest = self
+            .manager
+            .newest
+            .borrow()
+            .as_ref()
+            .filter(|entry| entry.origin == self.origin)
+            .map(|entry| Link::of(&entry.info));
         let reached =
             |whole: &Link| whole.revision > chain.whole.revision && whole.revision <= chain.last().revision;
         match newest.filter(reached) {
@@ -264,18 +287,29 @@ impl<'a> Archive<'a> {
         self.chain = Some(Chain::new(Link::of(whole)));
         self.moments.clear();
         self.waiting = None;
-        if taken.unread {
-            return Ok(());
-        }
+        self.origin.clone_from(&taken.origin);
+        let Some(own) = taken.origin.as_ref().filter(|_| !taken.verified.is_empty()) else { return Ok(()) };
         let backends = manager.backends().await;
         let kept = [manager.settings.retention, manager.s3_retention(&backends)];
         for (place, keep) in backends.places().zip(kept) {
-            if let Err(error) = prune_archives(place.as_ref(), keep, &manager.node).await {
+            let prune = async {
+                let is_base = |info: &Info| info.kind == Kind::Archive && info.node == manager.node;
+                let listed = manager.identified(&backends, place, is_base).await?;
+                let prunable = Prunable::new(&listed, own, now());
+                prunable.delete(place.as_ref(), &prunable.surplus_archives(keep, &manager.node)).await
+            };
+            if let Err(error) = prune.await {
                 tracing::warn!(%error, "failed to delete old archives; retrying with the next one");
             }
         }
         Ok(())
     }
+}
+
+/// Whether a file is an increment, or is named like one and nothing else is known of it.
+pub(super) fn may_be_increment(entry: &Entry) -> bool {
+    let is_unknown = entry.unreadable.is_some() && entry.origin.is_none();
+    !is_full(&entry.info) || is_unknown && entry.info.name.starts_with(&format!("{NAME}-"))
 }
 
 fn is_compacted(error: &Error) -> bool {

@@ -4,20 +4,23 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use skiff_backup::{Error, Info, Kind, Result, Silent};
+use skiff_backup::{Entry, Error, Info, Kind, Result, Silent};
 use skiff_health::{Area, Check};
 
 use super::archive::Archive;
 use super::file::SnapshotFile;
-use super::manager::SaveOptions;
+use super::manager::{SaveOptions, SaveResult};
 use super::retention::is_full;
 use super::s3_queue::S3Task;
-use super::{Schedule, SnapshotManager, TimeZone, index};
+use super::storage::Backends;
+use super::{SnapshotManager, TimeZone, index};
 
 /// The backoff after the first failure; it doubles with each further one.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 /// The maximum backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);
+/// How often the mount of the snapshot directory is checked.
+const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
 impl SnapshotManager {
     /// Takes scheduled snapshots, archives changes, prunes and reconciles the index, until dropped.
@@ -31,8 +34,33 @@ impl SnapshotManager {
             self.run_schedule(zone),
             self.run_archiver(),
             self.run_reconciler(),
-            self.run_s3_queue()
+            self.run_s3_queue(),
+            self.watch_share()
         );
+    }
+
+    async fn watch_share(&self) {
+        let Some(share) = &self.share else { return };
+        let (mut was_gone, check) = (false, Check::new(Area::Snapshots));
+        loop {
+            let problem = share.record_mount().await.err().map(|error| error.to_string());
+            match (&problem, was_gone) {
+                (Some(problem), false) => tracing::warn!("{problem}"),
+                (None, true) => self.remounted.notify_waiters(),
+                _ => {}
+            }
+            was_gone = problem.is_some();
+            check.set(problem);
+            tokio::time::sleep(SHARE_INTERVAL).await;
+        }
+    }
+
+    /// Awaits a backoff, or the return of the share.
+    async fn back_off(&self, backoff: impl Future<Output = ()>) {
+        tokio::select! {
+            () = backoff => {}
+            () = self.remounted.notified() => {}
+        }
     }
 
     async fn run_schedule(&self, zone: TimeZone) {
@@ -42,7 +70,10 @@ impl SnapshotManager {
         }
         let mut failures = 0;
         loop {
-            wait(schedule, zone, failures).await;
+            tokio::select! {
+                () = schedule.next_in(zone) => {}
+                () = self.back_off(tokio::time::sleep(backoff(failures))), if failures > 0 => {}
+            }
             match self.on_schedule().await {
                 Ok(()) => failures = 0,
                 Err(Error::Refused(why)) if self.check_member().is_err() => {
@@ -77,17 +108,37 @@ impl SnapshotManager {
                 self.s3_queue.push(S3Task::Upload(copy.name.clone()));
             }
         }
-        if !taken.unread {
-            let in_bucket = self.s3_retention(&backends);
-            let pruned = self.prune(&backends, &self.settings.name, self.settings.retention, in_bucket).await;
-            if let Err(error) = pruned {
-                tracing::warn!(%error, "failed to prune old snapshots; retrying after the next snapshot");
-            }
+        if let Err(error) = self.prune_after(&backends, &taken).await {
+            tracing::warn!(%error, "failed to prune old snapshots; retrying after the next snapshot");
         }
         if let Err(error) = self.reconcile(None).await {
             tracing::debug!(%error, "failed to reconcile the snapshot list");
         }
-        Ok(())
+        match taken.is_name_taken {
+            // The retry has another name.
+            true => Err(Error::Refused(taken.problems.join("; "))),
+            false => Ok(()),
+        }
+    }
+
+    /// Prunes each backend that has a copy of a new scheduled snapshot, whatever happened to the others.
+    async fn prune_after(&self, backends: &Backends, taken: &SaveResult) -> Result<()> {
+        let files = index::all_here(&self.records).await?;
+        let mut result = Ok(());
+        for (place, keep) in backends.places().zip([self.settings.retention, self.s3_retention(backends)]) {
+            let is_verified =
+                taken.copies.iter().any(|copy| taken.verified.contains(&place.location(&copy.name)));
+            if !is_verified && taken.denied.is_none() {
+                continue;
+            }
+            let chosen = |info: &Info| {
+                is_verified
+                    || files.iter().any(|file| file.spec.location == info.location && file.is_unverified())
+            };
+            result = result
+                .and(self.prune_place(backends, place, &self.settings.name, keep, chosen).await.map(drop));
+        }
+        result
     }
 
     async fn run_archiver(&self) {
@@ -105,16 +156,20 @@ impl SnapshotManager {
                     check.fail(format!("changes are not being archived: {error}"));
                 }
             }
-            archive.watch_for(backoff(failures.max(1))).await;
+            self.back_off(archive.watch_for(backoff(failures.max(1)))).await;
         }
     }
 
     async fn run_reconciler(&self) {
+        let mut is_first = true;
         loop {
-            match self.reconcile(None).await {
+            match self.reconcile(None).await.map(|found| found.problems) {
                 Ok(problems) if problems.is_empty() => {}
                 Ok(problems) => tracing::warn!(problems = problems.join("; "), "failed to list snapshots"),
                 Err(error) => tracing::debug!(%error, "failed to reconcile the snapshot list"),
+            }
+            if std::mem::take(&mut is_first) && self.sample_origins().await {
+                continue;
             }
             tokio::time::sleep(self.settings.reconcile).await;
         }
@@ -126,7 +181,7 @@ impl SnapshotManager {
             failures += 1;
             tracing::warn!(%error, "failed to reconcile local and S3 snapshots; retrying");
             check.fail(format!("snapshots are not reaching S3: {error}"));
-            tokio::time::sleep(backoff(failures)).await;
+            self.back_off(tokio::time::sleep(backoff(failures))).await;
         }
         failures = 0;
         check.pass();
@@ -142,7 +197,7 @@ impl SnapshotManager {
                     failures += 1;
                     tracing::warn!(%error, "S3 operation failed; retrying");
                     check.fail(format!("snapshots are not reaching S3: {error}"));
-                    tokio::time::sleep(backoff(failures)).await;
+                    self.back_off(tokio::time::sleep(backoff(failures))).await;
                 }
             }
         }
@@ -154,11 +209,17 @@ impl SnapshotManager {
         let backends = self.backends().await;
         backends.check_bucket()?;
         let Some(bucket) = &backends.bucket else { return Ok(()) };
-        let is_ours = |info: &&Info| info.node == self.node && info.kind != Kind::OnDemand;
-        let newest = bucket.list().await?.iter().filter(is_ours).map(|info| info.created).max();
-        let here = self.own.folder.list().await?;
-        let missing = here.iter().filter(is_ours).filter(|info| Some(info.created) > newest);
-        self.s3_queue.requeue(missing.map(|info| info.name.clone()));
+        let cluster = self.cluster().await?;
+        let is_ours = |entry: &&Entry| {
+            entry.info.node == self.node
+                && entry.info.kind != Kind::OnDemand
+                && !entry.is_foreign(cluster.as_deref())
+        };
+        let newest =
+            self.entries(bucket.as_ref()).await?.iter().filter(is_ours).map(|entry| entry.info.created).max();
+        let here = self.entries(self.own.folder.as_ref()).await?;
+        let missing = here.iter().filter(is_ours).filter(|entry| Some(entry.info.created) > newest);
+        self.s3_queue.requeue(missing.map(|entry| entry.info.name.clone()));
         Ok(())
     }
 
@@ -168,7 +229,8 @@ impl SnapshotManager {
         let Some(bucket) = &backends.bucket else { return Ok(()) };
         match task {
             S3Task::Remove { names, merged } => {
-                if bucket.find(merged).await?.is_none() {
+                let cluster = self.cluster().await?;
+                if bucket.entry(merged).await?.is_none_or(|entry| entry.is_foreign(cluster.as_deref())) {
                     tracing::warn!(
                         snapshot = merged,
                         "a merged increment is not in S3; keeping those that it replaces"
@@ -177,6 +239,9 @@ impl SnapshotManager {
                     return Ok(());
                 }
                 for name in names.iter().rev() {
+                    if bucket.entry(name).await?.is_none_or(|entry| entry.cluster() != cluster.as_deref()) {
+                        continue;
+                    }
                     if let Err(error) = bucket.delete(name).await {
                         // The credentials may allow writes but not deletes. It is deleted later with its full
                         // snapshot.
@@ -186,10 +251,8 @@ impl SnapshotManager {
                 }
             }
             S3Task::Upload(name) => {
-                if self.own.folder.find(name).await?.is_none() {
-                    // Deleted meanwhile.
-                    return Ok(());
-                }
+                // It may have been deleted meanwhile.
+                let Some(local) = self.own.folder.entry(name).await? else { return Ok(()) };
                 let mut copied = backends.all().copy(name, &Silent).await?;
                 match copied.failed.pop().map(|failure| failure.error) {
                     Some(error @ Error::Damaged { .. }) => {
@@ -197,14 +260,24 @@ impl SnapshotManager {
                         self.gap.store(true, Ordering::Relaxed);
                         return Ok(());
                     }
+                    Some(error @ Error::Refused(_)) => {
+                        tracing::warn!(%error, snapshot = name, "a snapshot is not uploaded");
+                        self.gap.store(true, Ordering::Relaxed);
+                        return Ok(());
+                    }
                     Some(error) => return Err(error),
                     None => {}
                 }
                 let of_bucket = bucket.location(name);
-                if let Some(copy) =
-                    copied.kept.iter().find(|copy| copy.location == of_bucket && is_full(copy))
+                if let Some(copy) = copied
+                    .kept
+                    .iter()
+                    .find(|copy| copy.location == of_bucket && is_full(copy) && copy.revision > 0)
                 {
-                    let file = SnapshotFile::of(copy, &self.node).with_s3(backends.s3.as_ref());
+                    let file = SnapshotFile::of(copy, &self.node)
+                        .with_origin(local.origin.as_ref(), None)
+                        .with_unverified(true)
+                        .with_s3(backends.s3.as_ref());
                     if let Err(error) = index::add(&self.records, &[file]).await {
                         tracing::debug!(%error, "failed to add a snapshot to the snapshot list; it is added at the next reconcile");
                     }
@@ -212,17 +285,6 @@ impl SnapshotManager {
             }
         }
         Ok(())
-    }
-}
-
-/// Waits for the next scheduled time, or for the backoff after a failure.
-async fn wait(schedule: &Schedule, zone: TimeZone, failures: u32) {
-    match failures {
-        0 => schedule.next_in(zone).await,
-        _ => tokio::select! {
-            () = schedule.next_in(zone) => {}
-            () = tokio::time::sleep(backoff(failures)) => {}
-        },
     }
 }
 

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use skiff_backup::{Info, Kind};
+use skiff_backup::{Entry, Info, Kind, Origin};
 
 use super::S3;
+use super::retention::is_full;
 
 /// K3s's label: the node whose directory has the file, or [`BUCKET`].
 pub(super) const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
@@ -15,6 +16,17 @@ pub(super) const STORAGE: &str = "etcd.k3s.cattle.io/snapshot-storage-node";
 const TOKEN: &str = "etcd.k3s.cattle.io/snapshot-token-hash";
 /// The annotation that holds an [`S3Spec`] as JSON.
 const S3_SPEC: &str = "skiff/snapshot-s3";
+/// The annotations of its origin. Output has the token's hash as [`SHOWN_TOKEN`].
+const CLUSTER: &str = "skiff/cluster-id";
+const EPOCH: &str = "skiff/cluster-epoch";
+const SHOWN_TOKEN: &str = "skiff/token-hash";
+/// Set if it is of another cluster than the one that lists it.
+const FOREIGN: &str = "skiff/other-cluster";
+/// Set if it was not read back after it was written.
+const UNVERIFIED: &str = "skiff/unverified";
+/// Only in output: the times to which it and its increments restore.
+const FROM: &str = "skiff/restorable-from";
+const UNTIL: &str = "skiff/restorable-until";
 /// The storage node label of snapshots in S3.
 pub(super) const BUCKET: &str = "s3";
 
@@ -168,10 +180,85 @@ impl SnapshotFile {
         self
     }
 
-    /// The token hash, if known.
-    #[cfg(test)]
-    pub(super) fn token(&self) -> Option<&str> {
-        self.metadata.annotations.get(TOKEN).map(String::as_str)
+    /// The hash of the token that opens it, if known.
+    #[must_use]
+    pub fn token(&self) -> Option<&str> {
+        self.annotation(TOKEN).or(self.annotation(SHOWN_TOKEN)).filter(|hash| !hash.is_empty())
+    }
+
+    fn annotation(&self, key: &str) -> Option<&str> {
+        self.metadata.annotations.get(key).map(String::as_str)
+    }
+
+    fn annotate(mut self, key: &str, value: Option<impl ToString>) -> SnapshotFile {
+        self.metadata.annotations.extend(value.map(|value| (key.to_owned(), value.to_string())));
+        self
+    }
+
+    /// Sets its origin, as the cluster `own` sees it.
+    pub(super) fn with_origin(self, origin: Option<&Origin>, own: Option<&str>) -> SnapshotFile {
+        let Some(origin) = origin else { return self };
+        self.with_token(&origin.token_hash)
+            .annotate(CLUSTER, Some(&origin.cluster))
+            .annotate(EPOCH, Some(origin.epoch))
+            .annotate(FOREIGN, own.is_some_and(|own| own != origin.cluster).then_some(true))
+    }
+
+    /// The cluster that it was taken of, if known.
+    #[must_use]
+    pub fn origin(&self) -> Option<Origin> {
+        let epoch = self.annotation(EPOCH)?.parse().ok()?;
+        Some(Origin::new(self.annotation(CLUSTER)?, epoch, self.token().unwrap_or_default()))
+    }
+
+    /// Whether it is of another cluster than the server or data directory that listed it.
+    #[must_use]
+    pub fn is_foreign(&self) -> bool {
+        self.annotation(FOREIGN).is_some()
+    }
+
+    pub(super) fn with_unverified(self, is_unverified: bool) -> SnapshotFile {
+        self.annotate(UNVERIFIED, is_unverified.then_some(true))
+    }
+
+    pub(super) fn is_unverified(&self) -> bool {
+        self.annotation(UNVERIFIED).is_some()
+    }
+
+    /// Keeps what only the earlier record of the same file knows.
+    pub(super) fn keep_annotations(&mut self, known: &SnapshotFile) {
+        let is_same_file = known.status.size == self.status.size;
+        let has_origin = self.origin().is_some();
+        for (key, value) in &known.metadata.annotations {
+            let is_of_origin = [CLUSTER, EPOCH, TOKEN, FOREIGN].contains(&key.as_str());
+            // The first S3 configuration stays: servers may reach one bucket by different endpoints.
+            if !is_of_origin || is_same_file && !has_origin {
+                self.metadata.annotations.insert(key.clone(), value.clone());
+            }
+        }
+    }
+
+    /// Fills in what the sidecar of its file does not say.
+    pub(super) fn complete(&self, entry: &mut Entry) {
+        if self.status.size != entry.info.size.to_string() {
+            return;
+        }
+        entry.origin = self.origin();
+        if entry.origin.is_some() && entry.info.revision == 0 {
+            entry.info.node.clone_from(&self.spec.node_name);
+            (entry.info.kind, entry.info.revision) = (self.status.kind, self.status.revision);
+            entry.info.created = self.created().unwrap_or(entry.info.created);
+        }
+    }
+
+    fn created(&self) -> Option<i64> {
+        DateTime::parse_from_rfc3339(&self.status.creation_time).ok().map(|time| time.timestamp_millis())
+    }
+
+    /// The first and the last whole second to which it and its increments restore, as RFC 3339.
+    #[must_use]
+    pub fn restorable(&self) -> Option<(&str, &str)> {
+        self.annotation(FROM).zip(self.annotation(UNTIL))
     }
 
     /// Records the configuration of its bucket, if it is in one.
@@ -189,11 +276,13 @@ impl SnapshotFile {
         self.is_in_bucket().then(|| spec.unwrap_or_default())
     }
 
-    /// The record without its internal annotations, for output.
-    pub(super) fn shown(mut self) -> SnapshotFile {
-        self.metadata.annotations.remove(TOKEN);
+    /// The record as it is output. `ends` is from [`chain_ends`].
+    pub(super) fn shown(mut self, ends: &BTreeMap<String, i64>) -> SnapshotFile {
+        let token = self.metadata.annotations.remove(TOKEN);
         self.metadata.annotations.remove(S3_SPEC);
-        self
+        let from = self.created().filter(|_| self.status.ready_to_use).map(|second| second + 1000);
+        let until = from.max(ends.get(&self.spec.location).copied());
+        self.annotate(SHOWN_TOKEN, token).annotate(FROM, from.map(time)).annotate(UNTIL, until.map(time))
     }
 
     /// Whether this is another server's record of the same file on a share, and the one to keep: that of the server
@@ -219,6 +308,27 @@ impl SnapshotFile {
     }
 }
 
+/// By the location of each full snapshot, the time that the unbroken increments next to it reach.
+pub(super) fn chain_ends(entries: &[Entry]) -> BTreeMap<String, i64> {
+    let mut entries: Vec<&Entry> = entries.iter().collect();
+    // Parents come first.
+    entries.sort_by_key(|entry| (entry.info.revision, entry.info.since.is_some()));
+    let (mut bases, mut ends) = (BTreeMap::<&str, &Entry>::new(), BTreeMap::new());
+    for entry in entries {
+        let info = &entry.info;
+        let dir = info.location.strip_suffix(&info.name).unwrap_or_default();
+        let base = match &info.parent {
+            Some(parent) => bases.get(format!("{dir}{parent}").as_str()).copied(),
+            None => Some(entry).filter(|_| is_full(info)),
+        };
+        if let Some(base) = base.filter(|base| !entry.is_foreign(base.cluster())) {
+            bases.insert(&info.location, base);
+            ends.insert(base.info.location.clone(), info.created);
+        }
+    }
+    ends
+}
+
 /// The suffix that makes a name unique.
 pub(super) fn digest(node: &str, location: &str) -> String {
     let hash = Sha256::new().chain_update(node).chain_update(location).finalize();
@@ -235,7 +345,8 @@ fn metadata(storage: &str, name: &str, location: &str) -> Metadata {
     }
 }
 
-fn time(at: i64) -> String {
+/// Unix milliseconds as RFC 3339.
+pub(crate) fn time(at: i64) -> String {
     let at = DateTime::<Utc>::from_timestamp_millis(at).unwrap_or_default();
     at.to_rfc3339_opts(SecondsFormat::Secs, true)
 }

@@ -65,9 +65,8 @@ impl SnapshotIndex {
         }
         for mut file in found {
             let known = self.files().find(|known| known.metadata.name == file.metadata.name);
-            // The first to be recorded stay: servers may reach one bucket by different endpoints.
             if let Some(known) = known {
-                file.metadata.annotations.extend(known.metadata.annotations.clone());
+                file.keep_annotations(known);
             }
             if known != Some(&file) {
                 changes.push(put(&file)?);
@@ -82,8 +81,13 @@ impl SnapshotIndex {
     }
 }
 
-/// The entries that parse, from this server's possibly stale copy of the data.
+/// As [`all_here`], without other clusters' snapshots: they are no backup of this one.
 pub(crate) async fn listed_here(records: &Records) -> Result<Vec<SnapshotFile>, Error> {
+    Ok(all_here(records).await?.into_iter().filter(|file| !file.is_foreign()).collect())
+}
+
+/// The entries that parse, from this server's possibly stale copy of the data.
+pub(super) async fn all_here(records: &Records) -> Result<Vec<SnapshotFile>, Error> {
     let listed = records.list_here(PREFIX).await?;
     Ok(listed.iter().filter_map(|(_, record)| serde_json::from_slice(&record.value).ok()).collect())
 }

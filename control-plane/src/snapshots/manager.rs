@@ -1,6 +1,7 @@
 //! The snapshot manager: takes snapshots one at a time, verifies them and records them. K3s: `Snapshot` of
 //! `pkg/etcd/snapshot.go`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -8,19 +9,21 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use skiff_backup::envelope::Compression;
-use skiff_backup::{Error, Info, Kind, Moment, Notes, Progress, Repository, Result, Save};
+use skiff_backup::place::{Backend, Folder};
+use skiff_backup::{Entry, Error, Info, Kind, Moment, Notes, Origin, Progress, Repository, Result, Save};
 use skiff_store::Store;
-use tokio::sync::{MutexGuard, watch};
+use tokio::sync::{MutexGuard, Notify, watch};
 
 use super::config_secret::ConfigSecrets;
-use super::file::SnapshotFile;
+use super::file::{SnapshotFile, chain_ends};
 use super::index::{self, MAX_ENTRIES, SnapshotIndex};
 use super::name::stem;
-use super::retention::{is_full, prune_oldest, remove};
+use super::ownership::Ownership;
+use super::retention::{Prunable, is_full, remove};
 use super::s3_queue::S3Queue;
 use super::storage::Backends;
-use super::{Settings, disk_space, metrics, now};
-use crate::bootstrap::token_hash;
+use super::{Settings, archive, disk_space, metrics, now};
+use crate::layout::Layout;
 use crate::records::Records;
 use crate::supervisor::announced;
 use crate::token::SharedSecrets;
@@ -34,7 +37,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct SnapshotManager {
     pub(super) store: Arc<dyn Store>,
     pub(super) records: Records,
-    secrets: Arc<SharedSecrets>,
+    pub(super) secrets: Arc<SharedSecrets>,
     pub(super) node: String,
     pub(super) settings: Settings,
     /// Without the bucket of a config Secret; see [`SnapshotManager::backends`].
@@ -45,10 +48,15 @@ pub struct SnapshotManager {
     /// The timestamp in the latest snapshot's name.
     last_second: Mutex<i64>,
     /// The latest local scheduled snapshot that this process took.
-    pub(super) newest: watch::Sender<Option<Info>>,
+    pub(super) newest: watch::Sender<Option<Entry>>,
     pub(super) s3_queue: S3Queue,
     /// Set if S3 will never receive a snapshot that the archive builds on.
     pub(super) gap: AtomicBool,
+    pub(super) ownership: Ownership,
+    /// The directory, if it may be on a share.
+    pub(super) share: Option<Folder>,
+    /// Ends the backoffs when that share is back.
+    pub(super) remounted: Notify,
 }
 
 /// A snapshot to take.
@@ -67,8 +75,21 @@ pub(super) struct SaveResult {
     pub(super) copies: Vec<Info>,
     /// Why a backend has no copy.
     pub(super) problems: Vec<String>,
-    /// A copy could not be verified, so older snapshots must not be pruned.
-    pub(super) unread: bool,
+    pub(super) origin: Option<Origin>,
+    /// The locations of the copies that were read back. Only they displace older snapshots that were.
+    pub(super) verified: Vec<String>,
+    /// Why the bucket denied reading back its copy of a verified file, as it does for a key that may only write.
+    pub(super) denied: Option<String>,
+    /// The bucket has another file of this name: another cluster may have the same node name and schedule.
+    pub(super) is_name_taken: bool,
+}
+
+/// What a reconcile found.
+pub(super) struct Reconciled {
+    /// The errors of backends that could not be listed.
+    pub(super) problems: Vec<String>,
+    /// See [`chain_ends`].
+    ends: BTreeMap<String, i64>,
 }
 
 /// Decrements the queue length on drop.
@@ -92,7 +113,26 @@ impl SnapshotManager {
         node: &str,
         settings: Settings,
     ) -> std::result::Result<Arc<SnapshotManager>, String> {
-        let own = settings.places.open().map_err(|problem| format!("snapshots: {problem}"))?;
+        Self::with_layout(store, records, secrets, node, settings, None)
+    }
+
+    /// As [`SnapshotManager::new`]. With a server directory to record its mount in, a vanished share is detected.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn with_layout(
+        store: Arc<dyn Store>,
+        records: Records,
+        secrets: Arc<SharedSecrets>,
+        node: &str,
+        settings: Settings,
+        layout: Option<&Layout>,
+    ) -> std::result::Result<Arc<SnapshotManager>, String> {
+        let mut own = settings.places.open().map_err(|problem| format!("snapshots: {problem}"))?;
+        let share = layout.and_then(|layout| settings.places.share(layout));
+        if let Some(share) = &share {
+            own.folder = Arc::new(share.clone());
+        }
         metrics::begin();
         Ok(Arc::new(SnapshotManager {
             store,
@@ -108,6 +148,9 @@ impl SnapshotManager {
             newest: watch::Sender::new(None),
             s3_queue: S3Queue::default(),
             gap: AtomicBool::new(false),
+            ownership: Ownership::default(),
+            share,
+            remounted: Notify::new(),
         }))
     }
 
@@ -119,7 +162,12 @@ impl SnapshotManager {
     /// This server's snapshots, and why the bucket of its config Secret is not among their backends.
     pub async fn repository(&self) -> (Repository, Option<String>) {
         let backends = self.backends().await;
-        (backends.all(), backends.bucket_error)
+        match self.cluster().await {
+            Ok(cluster) => (backends.all().with_cluster(cluster.as_deref()), backends.bucket_error),
+            Err(error) => {
+                (Repository::new(Vec::new()), Some(format!("failed to read the cluster ID: {error}")))
+            }
+        }
     }
 
     /// How many snapshots to retain in this server's bucket; 0 for all.
@@ -190,7 +238,7 @@ impl SnapshotManager {
         now: i64,
         progress: &dyn Progress,
     ) -> Result<SaveResult> {
-        let mut taken = SaveResult::default();
+        let mut taken = SaveResult { origin: self.origin().await?, ..SaveResult::default() };
         taken.problems.extend(options.places.bucket_error.clone());
         let mut repository = options.places.all();
         if let Err(problem) = self.check_disk_space(options).await {
@@ -201,26 +249,31 @@ impl SnapshotManager {
         let save = Save {
             name: name.to_owned(),
             kind: options.kind,
-            notes: self.notes(now),
+            notes: self.notes(now, taken.origin.clone()),
             since: None,
             compression: options.compression,
         };
         let saved = repository.save(self.store.as_ref(), &save, progress).await?;
         let mut damaged = None;
         for failure in saved.failed {
+            taken.is_name_taken |=
+                matches!(failure.error, Error::Refused(_)) && !failure.location.starts_with("file:");
             taken.problems.push(format!("{}: {}", failure.location, failure.error));
         }
         for copy in saved.kept {
             let read = self.verify(options.places, &copy, progress).await;
-            if let Err(error) = &read {
-                taken.problems.push(format!("failed to verify {}: {error}", copy.location));
+            match &read {
+                Ok(()) => taken.verified.push(copy.location.clone()),
+                Err(error) if error.is_denied() && !taken.verified.is_empty() => {
+                    let warning = format!("{} was uploaded, but cannot be read back: {error}", copy.location);
+                    tracing::warn!("{warning}");
+                    taken.denied = Some(warning);
+                }
+                Err(error) => taken.problems.push(format!("failed to verify {}: {error}", copy.location)),
             }
             match read {
                 Err(error @ Error::Damaged { .. }) => damaged = damaged.or(Some(error)),
-                read => {
-                    taken.unread |= read.is_err();
-                    taken.copies.push(copy);
-                }
+                _ => taken.copies.push(copy),
             }
         }
         match damaged {
@@ -230,8 +283,9 @@ impl SnapshotManager {
     }
 
     /// The metadata of a snapshot that starts now.
-    fn notes(&self, now: i64) -> Notes {
+    fn notes(&self, now: i64, origin: Option<Origin>) -> Notes {
         let mut notes = Notes::new(&self.node, now);
+        notes.origin = origin;
         notes.moments = vec![Moment { revision: self.store.vitals().revision, at: now }];
         notes
     }
@@ -278,15 +332,17 @@ impl SnapshotManager {
                 let kept =
                     taken.copies.iter().find(|copy| self.own.folder.location(&copy.name) == copy.location);
                 if let Some(kept) = kept.filter(|_| options.kind == Kind::Scheduled) {
-                    self.newest.send_replace(Some(kept.clone()));
+                    let mut entry = Entry::from(kept.clone());
+                    entry.origin.clone_from(&taken.origin);
+                    self.newest.send_replace(Some(entry));
                 }
-                let hash = token_hash(&self.secrets.current().server);
                 let mut files: Vec<SnapshotFile> = taken
                     .copies
                     .iter()
                     .map(|copy| {
                         SnapshotFile::of(copy, &self.node)
-                            .with_token(&hash)
+                            .with_origin(taken.origin.as_ref(), None)
+                            .with_unverified(!taken.verified.contains(&copy.location))
                             .with_s3(options.places.s3.as_ref())
                     })
                     .collect();
@@ -329,15 +385,11 @@ impl SnapshotManager {
         keep: usize,
         keep_in_bucket: usize,
     ) -> Result<Vec<String>> {
-        let begins = format!("{name}-{}", self.node);
         let mut gone = Vec::new();
         let mut problem = places.check_bucket().err();
         for place in places.places() {
             let keep = if Arc::ptr_eq(place, &places.folder) { keep } else { keep_in_bucket };
-            if keep == 0 {
-                continue;
-            }
-            match prune_oldest(place.as_ref(), keep, |info| self.is_called(info, &begins)).await {
+            match self.prune_place(places, place, name, keep, |_| true).await {
                 Ok(names) => gone.extend(names),
                 Err(error) => {
                     problem.get_or_insert(error);
@@ -346,10 +398,33 @@ impl SnapshotManager {
         }
         gone.sort();
         gone.dedup();
-        if !gone.is_empty() {
-            tracing::info!(snapshots = gone.join(","), "pruned old snapshots");
-        }
         problem.map_or(Ok(gone), Err)
+    }
+
+    /// As [`SnapshotManager::prune`], among the `chosen` snapshots of one backend.
+    pub(super) async fn prune_place(
+        &self,
+        places: &Backends,
+        place: &Arc<dyn Backend>,
+        name: &str,
+        keep: usize,
+        chosen: impl Fn(&Info) -> bool,
+    ) -> Result<Vec<String>> {
+        let Some(own) = self.origin().await?.filter(|_| keep > 0) else { return Ok(Vec::new()) };
+        let begins = format!("{name}-{}", self.node);
+        let chosen = |info: &Info| self.is_called(info, &begins) && chosen(info);
+        let listed = self.identified(places, place, chosen).await?;
+        let prunable = Prunable::new(&listed, &own, now());
+        let surplus = prunable.surplus(keep, chosen);
+        prunable.delete(place.as_ref(), &surplus).await?;
+        if !surplus.is_empty() {
+            tracing::info!(
+                snapshots = surplus.join(","),
+                location = place.location(""),
+                "pruned old snapshots"
+            );
+        }
+        Ok(surplus)
     }
 
     /// Whether a snapshot is this node's and is named by this prefix and a timestamp. Another node's name may
@@ -366,9 +441,20 @@ impl SnapshotManager {
     pub(super) async fn delete(&self, places: &Backends, names: &[String]) -> Result<Vec<String>> {
         // Or the snapshot would seem deleted while the bucket still has it.
         places.check_bucket()?;
+        let mut seen: Vec<(String, Option<String>)> = Vec::new();
         let mut gone = Vec::new();
         for place in places.places() {
-            let listed = place.list().await?;
+            let mut entries = place.entries().await?;
+            // Another cluster's file that only shares its name with a deleted one is no copy of it.
+            entries.retain(|entry| {
+                let is_namesake = |(name, of): &(String, Option<String>)| {
+                    *name == entry.info.name && entry.is_foreign(of.as_deref())
+                };
+                !seen.iter().any(is_namesake)
+            });
+            let named = entries.iter().filter(|entry| names.contains(&entry.info.name));
+            seen.extend(named.map(|entry| (entry.info.name.clone(), entry.cluster().map(str::to_owned))));
+            let listed: Vec<Info> = entries.into_iter().map(|entry| entry.info).collect();
             let here: Vec<String> =
                 names.iter().filter(|name| listed.iter().any(|info| info.name == **name)).cloned().collect();
             remove(place.as_ref(), &listed, &here).await?;
@@ -397,28 +483,26 @@ impl SnapshotManager {
         Ok(())
     }
 
-    /// Reconciles the index with this server's backends. Returns the errors of backends that could not be
-    /// listed.
+    /// Reconciles the index with this server's backends.
     ///
     /// # Errors
     /// The datastore request failed.
     pub(super) async fn reconcile(
         &self,
         timeout: Option<Duration>,
-    ) -> std::result::Result<Vec<String>, skiff_store::Error> {
+    ) -> std::result::Result<Reconciled, skiff_store::Error> {
         let started = Instant::now();
         let settled = self.settle(timeout).await;
-        metrics::reconciled(started.elapsed(), settled.as_ref().is_ok_and(Vec::is_empty));
+        metrics::reconciled(started.elapsed(), settled.as_ref().is_ok_and(|found| found.problems.is_empty()));
         settled
     }
 
-    async fn settle(
-        &self,
-        timeout: Option<Duration>,
-    ) -> std::result::Result<Vec<String>, skiff_store::Error> {
+    async fn settle(&self, timeout: Option<Duration>) -> std::result::Result<Reconciled, skiff_store::Error> {
         let backends = self.backends().await;
         let mut problems = Vec::from_iter(backends.bucket_error.clone());
-        let mut newest = 0;
+        let (mut newest, mut ends) = (0, BTreeMap::new());
+        let cluster = self.cluster().await?;
+        let cluster = cluster.as_deref();
         // Read the index first, so that concurrent additions are kept.
         let index = SnapshotIndex::read(&self.records).await?;
         let servers = announced(&self.records).await?;
@@ -427,7 +511,7 @@ impl SnapshotManager {
             !file.is_in_bucket() && servers.contains(&self.node) && !servers.contains(file.storage())
         };
         for place in backends.places() {
-            let listing = place.list();
+            let listing = self.entries(place.as_ref());
             let listed = match timeout {
                 Some(timeout) => tokio::time::timeout(timeout, listing).await.unwrap_or_else(|_| {
                     Err(Error::Place {
@@ -444,20 +528,33 @@ impl SnapshotManager {
                     continue;
                 }
             };
-            let own = listed.iter().rev().find(|info| is_full(info) && info.node == self.node);
+            let here = place.location("");
+            self.report_foreign(&here, &listed, cluster);
+            ends.extend(chain_ends(&listed));
+            let own = listed
+                .iter()
+                .filter(|entry| !entry.is_foreign(cluster))
+                .map(|entry| &entry.info)
+                .rfind(|info| is_full(info) && info.node == self.node);
             if let Some(own) = own.filter(|own| own.created > newest) {
                 newest = own.created;
                 metrics::newest(own.created, own.size);
             }
-            let whole = listed.iter().rev().filter(|info| is_full(info)).take(MAX_ENTRIES);
-            let found = whole.map(|info| SnapshotFile::of(info, &self.node).with_s3(backends.s3.as_ref()));
+            let mut whole: Vec<_> =
+                listed.iter().rev().filter(|entry| !archive::may_be_increment(entry)).collect();
+            // Other clusters' snapshots must not displace this one's.
+            whole.sort_by_key(|entry| entry.is_foreign(cluster));
+            let found = whole.into_iter().take(MAX_ENTRIES).map(|entry| {
+                SnapshotFile::of(&entry.info, &self.node)
+                    .with_origin(entry.origin.as_ref(), cluster)
+                    .with_s3(backends.s3.as_ref())
+            });
             let is_shared =
                 |file: &SnapshotFile| index.files().any(|other| other.supersedes(file) && !is_removed(other));
             let found = found.filter(|file| !is_shared(file)).collect();
-            let here = place.location("");
             index.settle(found, |file| self.is_of(file, &here) || is_removed(file)).await?;
         }
-        Ok(problems)
+        Ok(Reconciled { problems, ends })
     }
 
     /// Whether an entry belongs to the backend at this URL, or to a file of this node in another directory
@@ -483,9 +580,9 @@ impl SnapshotManager {
     pub(super) async fn list(
         &self,
     ) -> std::result::Result<(Vec<SnapshotFile>, Vec<String>), skiff_store::Error> {
-        let problems = self.reconcile(Some(LIST_TIMEOUT)).await?;
+        let Reconciled { problems, ends } = self.reconcile(Some(LIST_TIMEOUT)).await?;
         let index = SnapshotIndex::read(&self.records).await?;
-        let mut files: Vec<SnapshotFile> = index.files().cloned().map(SnapshotFile::shown).collect();
+        let mut files: Vec<SnapshotFile> = index.files().cloned().map(|file| file.shown(&ends)).collect();
         files.sort_by(|a, b| {
             let key =
                 |file: &SnapshotFile| (file.status.creation_time.clone(), file.spec.snapshot_name.clone());

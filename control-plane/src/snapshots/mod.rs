@@ -7,7 +7,10 @@
 //! * `controller`: mirrors the index to `ETCDSnapshotFile` objects; `object`: their type and CRD.
 //! * `config_secret`: the S3 configuration from a Secret.
 //! * `archive`: increments between full snapshots; `s3_queue`: pending uploads and deletions.
+//! * `origin`, `ownership`: which cluster a file belongs to; `retention`: which of its own a server deletes.
+//! * [`Selection`]: the snapshot that a user's argument stands for; `clusters` and `name` are its parts.
 //!
+//! - Never prune what is not known to be of this cluster, and of its epoch or an earlier one.
 //! - Never prune a snapshot before a newer one is verified.
 //! - Never write to the index if nothing changed, and never list increments in it: each write is itself a
 //!   change to archive.
@@ -16,6 +19,7 @@
 
 mod archive;
 mod background;
+mod clusters;
 mod config_secret;
 mod controller;
 mod cron;
@@ -26,12 +30,17 @@ mod manager;
 mod metrics;
 mod name;
 mod object;
+mod origin;
+mod ownership;
 mod request;
 mod retention;
 mod s3;
 mod s3_queue;
 mod s3_url;
 mod schedule;
+mod selection;
+#[cfg(test)]
+mod selection_tests;
 mod storage;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -39,15 +48,19 @@ pub(crate) mod tests;
 use std::time::{Duration, SystemTime};
 
 pub use cron::{TimeZone, UnknownTimeZone};
+pub(crate) use file::time as rfc3339;
 pub use file::{Metadata, SnapshotError, SnapshotFile, Spec, Status};
 pub(crate) use index::listed_here;
 pub use manager::SnapshotManager;
 pub use name::resolve_name;
-pub use request::{FileList, Operation, Request, Response, inherited_retention, list_offline};
+pub use request::{
+    FileList, Operation, Request, Response, inherited_retention, list_offline, list_repository,
+};
 pub use s3::S3;
 pub use s3_url::{IncompleteS3Url, S3Url};
 pub use schedule::Schedule;
-pub use storage::{SnapshotStorage, repository_of};
+pub use selection::Selection;
+pub use storage::{SnapshotStorage, repository_for, repository_of};
 
 // Former names.
 #[doc(hidden)]

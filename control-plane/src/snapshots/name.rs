@@ -4,21 +4,18 @@ use std::collections::BTreeSet;
 
 use skiff_backup::{Error, Info, Repository, Result};
 
+use super::Selection;
 use super::retention::is_full;
+use crate::reset::Until;
 
 /// The snapshot of exactly this name, or else the newest that was saved under it. An unknown name is returned as it is.
 ///
 /// # Errors
 /// The name is ambiguous, or a backend that may have a newer snapshot cannot be listed.
 pub async fn resolve_name(repository: &Repository, name: &str) -> Result<String> {
-    let listing = repository.list().await;
-    let found = select(&listing.found, name)?;
-    match listing.problems.first().filter(|_| found != name) {
-        Some(error) => Err(Error::Refused(format!(
-            "failed to find the newest snapshot named {name}: {error}. To use {found}, specify that name"
-        ))),
-        None => Ok(found.to_owned()),
-    }
+    let selection = Selection::new(repository, name, Until::End).await?;
+    selection.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(selection.name)
 }
 
 /// `NAME-NODE` of a file `NAME-NODE-SECONDS`. One with an extension other than a snapshot's has none.
@@ -29,17 +26,21 @@ pub(super) fn stem(file: &str) -> Option<&str> {
     (!time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit())).then_some(stem)
 }
 
-fn select<'a>(listed: &'a [Info], name: &'a str) -> Result<&'a str> {
+/// The node in the name of a full snapshot, if it may have been saved under `name`.
+pub(super) fn saved_as<'a>(info: &'a Info, name: &str) -> Option<&'a str> {
+    let node = stem(&info.name)?.strip_prefix(name)?.strip_prefix('-')?;
+    (is_full(info) && (info.node.is_empty() || info.node == node)).then_some(node)
+}
+
+/// The last one in `listed` that was saved under `name`.
+pub(super) fn select<'a>(listed: &'a [Info], name: &'a str) -> Result<&'a str> {
     if listed.iter().any(|info| info.name == name) {
         return Ok(name);
     }
-    let with_node = |info: &'a Info| Some((info, stem(&info.name)?.strip_prefix(name)?.strip_prefix('-')?));
-    let candidates = listed.iter().filter(|info| is_full(info)).filter_map(with_node);
-    let candidates: Vec<_> =
-        candidates.filter(|(info, node)| info.node.is_empty() || info.node == *node).collect();
+    let candidates: Vec<_> = listed.iter().filter_map(|info| Some((info, saved_as(info, name)?))).collect();
     // Both a name and a node may contain dashes, and a file without its metadata does not say where the name ends.
     let nodes: BTreeSet<&str> = candidates.iter().map(|(_, node)| *node).collect();
-    match candidates.into_iter().max_by_key(|(info, _)| info.created) {
+    match candidates.last().copied() {
         Some((newest, node))
             if nodes.len() > 1 && node.contains('-') && !listed.iter().any(|info| info.node == node) =>
         {

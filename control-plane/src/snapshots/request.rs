@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use skiff_backup::envelope::Compression;
 use skiff_backup::place::check_name;
-use skiff_backup::{Error, Kind, Progress, Result};
+use skiff_backup::{Error, Kind, Progress, Repository, Result};
 
-use super::file::SnapshotFile;
+use super::archive::may_be_increment;
+use super::file::{SnapshotFile, chain_ends};
 use super::manager::SaveOptions;
-use super::retention::is_full;
 use super::storage::Backends;
 use super::{S3, SnapshotManager, SnapshotStorage};
 
@@ -104,7 +104,7 @@ impl SnapshotManager {
         }
         let done = match request.operation {
             Operation::List => return self.answer_list(&request).await,
-            Operation::Save => self.answer_save(&request, progress).await?,
+            Operation::Save => return self.answer_save(&request, progress).await,
             Operation::Delete => self.answer_delete(&request).await?,
             Operation::Prune => self.answer_prune(&request).await?,
         };
@@ -134,7 +134,7 @@ impl SnapshotManager {
         Ok(list)
     }
 
-    async fn answer_save(&self, request: &Request, progress: &dyn Progress) -> Result<Response> {
+    async fn answer_save(&self, request: &Request, progress: &dyn Progress) -> Result<Value> {
         let (places, compression) = self.requested_backends(request).await?;
         let name = request.name.first().map_or(ON_DEMAND, String::as_str);
         let options = SaveOptions { name, kind: Kind::OnDemand, places: &places, compression };
@@ -142,7 +142,12 @@ impl SnapshotManager {
         let mut created: Vec<String> = taken.copies.iter().map(|copy| copy.name.clone()).collect();
         created.dedup();
         let locations = taken.copies.into_iter().map(|copy| copy.location).collect();
-        Ok(Response { created, locations, problems: taken.problems, ..Response::default() })
+        let mut response =
+            json!(Response { created, locations, problems: taken.problems, ..Response::default() });
+        if let Some(warning) = taken.denied {
+            response["warnings"] = json!([warning]);
+        }
+        Ok(response)
     }
 
     async fn answer_delete(&self, request: &Request) -> Result<Response> {
@@ -210,11 +215,14 @@ impl SnapshotManager {
         if let Some(s3) = &request.s3 {
             places.s3 = (!s3.is_disabled()).then(|| s3.clone().over(own.s3.as_ref()));
         }
-        let backends = match places.dir == own.dir && places.s3 == own.s3 {
+        let mut backends = match places.dir == own.dir && places.s3 == own.s3 {
             // Reuse the open bucket and its cached metadata.
             true => self.own.clone(),
             false => places.open()?,
         };
+        if places.dir == own.dir {
+            backends.folder = self.own.folder.clone();
+        }
         Ok((backends.with_config_secret(places.s3.as_ref(), &self.config_secrets).await, compression))
     }
 }
@@ -241,12 +249,19 @@ pub(super) fn bucket_retention(for_bucket: usize, for_folder: Option<usize>, own
 /// # Errors
 /// The configuration is invalid.
 pub async fn list_offline(places: &SnapshotStorage) -> std::result::Result<FileList, String> {
-    let listing = places.repository().map_err(|error| error.to_string())?.list().await;
-    let whole = listing.found.iter().filter(|info| is_full(info));
-    Ok(FileList {
-        items: whole.map(|info| SnapshotFile::of(info, &info.node)).collect(),
-        problems: listing.problems.iter().map(ToString::to_string).collect(),
-    })
+    Ok(list_repository(&places.repository().map_err(|error| error.to_string())?).await)
+}
+
+/// Lists the full snapshots in a repository.
+pub async fn list_repository(repository: &Repository) -> FileList {
+    let (entries, problems) = repository.entries().await;
+    let ends = chain_ends(&entries);
+    let items = entries.iter().filter(|entry| !may_be_increment(entry)).map(|entry| {
+        SnapshotFile::of(&entry.info, &entry.info.node)
+            .with_origin(entry.origin.as_ref(), repository.cluster())
+            .shown(&ends)
+    });
+    FileList { items: items.collect(), problems: problems.iter().map(ToString::to_string).collect() }
 }
 
 /// Why a snapshot was not deleted.

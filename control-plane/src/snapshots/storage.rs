@@ -1,6 +1,7 @@
 //! Where snapshots are stored, and how they are compressed and encrypted.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skiff_backup::envelope::{Compression, Key};
@@ -10,6 +11,11 @@ use skiff_backup::{Error, Info, Repository, Result};
 use super::S3;
 use super::config_secret::ConfigSecrets;
 use super::s3_url::S3Url;
+use crate::identity::ClusterIdentity;
+use crate::layout::Layout;
+
+/// The file in the server directory that records the mount of the snapshot directory.
+const MOUNT_RECORD: &str = "snapshot-mount.json";
 
 /// A local directory, and optionally an S3 bucket.
 #[derive(Debug, Clone)]
@@ -40,6 +46,17 @@ impl SnapshotStorage {
     pub fn bucket_repository(&self) -> Result<Option<Repository>> {
         let open = self.open()?;
         Ok(open.bucket.as_ref().map(|bucket| open.only(bucket)))
+    }
+
+    /// The directory, if it may vanish with a share: the default one only if something was mounted there.
+    pub(super) fn share(&self, layout: &Layout) -> Option<Folder> {
+        let is_mount_point = || {
+            let device = |dir: &Path| dir.metadata().ok().map(|data| data.dev());
+            device(&self.dir).zip(device(&layout.db())).is_some_and(|(own, outer)| own != outer)
+        };
+        let record = layout.server().join(MOUNT_RECORD);
+        let may_vanish = self.dir != layout.snapshots() || is_mount_point() || record.exists();
+        may_vanish.then(|| Folder::new(&self.dir).with_mount_record(record))
     }
 
     /// A config Secret is not read: see [`Backends::with_config_secret`].
@@ -124,6 +141,32 @@ impl Backends {
             false => repository,
         }
     }
+}
+
+/// As [`repository_of`], and aware of the cluster that a data directory holds and of the share that it has used.
+///
+/// # Errors
+/// The same.
+pub fn repository_for(
+    storage: &SnapshotStorage,
+    layout: &Layout,
+    snapshot: &str,
+) -> std::result::Result<Repository, String> {
+    let mut repository = repository_of(storage, snapshot)?;
+    if let Some(share) = storage.share(layout).filter(|_| matches!(S3Url::parse(snapshot), Ok(None))) {
+        let backends = storage.open().map_err(|problem| problem.to_string())?;
+        repository = Backends { folder: Arc::new(share), ..backends }.all();
+        // A new machine has no record of the mount.
+        if !storage.dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+            repository = repository.with_warning(format!(
+                "the snapshot directory {} is missing or empty: if it is on a share, mount that",
+                storage.dir.display()
+            ));
+        }
+    }
+    // A data directory that is damaged or unreadable must not prevent a restore.
+    let held = ClusterIdentity::held(layout).ok().flatten();
+    Ok(repository.with_cluster(held.as_ref().map(|held| held.id.as_str())))
 }
 
 /// The repository to search for `snapshot`: only the bucket for an `s3://` URL, otherwise all of `storage`.

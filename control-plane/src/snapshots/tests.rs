@@ -11,7 +11,7 @@ use super::archive::Archive;
 use super::*;
 use crate::bootstrap::seal::SealKey;
 use crate::faulty::FaultyStore;
-use crate::records::Records;
+use crate::records::{Change, Records};
 use crate::token::{Secrets, SharedSecrets};
 
 /// A server that keeps snapshots in a directory of its own.
@@ -35,7 +35,14 @@ pub(crate) fn manager(store: &Arc<FaultyStore>, dir: &Path, node: &str) -> Arc<S
     SnapshotManager::new(store.clone(), records, secrets, node, settings).unwrap()
 }
 
-async fn ask(manager: &SnapshotManager, request: serde_json::Value) -> Result<Response, Error> {
+pub(super) async fn set_identity(manager: &SnapshotManager, id: &str, epoch: u64) {
+    let record =
+        json!({"version": 1, "identity": {"id": id, "epoch": epoch}, "store": 0, "formerServers": []});
+    let put = Change::Put(crate::identity::KEY.to_owned(), record.to_string().into());
+    manager.records.change(&[put]).await.unwrap();
+}
+
+pub(super) async fn ask(manager: &SnapshotManager, request: serde_json::Value) -> Result<Response, Error> {
     let answer = manager.answer(serde_json::from_value(request).unwrap(), &Silent).await?;
     Ok(serde_json::from_value(answer).unwrap())
 }
@@ -43,7 +50,7 @@ async fn ask(manager: &SnapshotManager, request: serde_json::Value) -> Result<Re
 async fn list(manager: &SnapshotManager) -> Vec<String> {
     let request = serde_json::from_value(json!({"operation": "list"})).unwrap();
     let answer = manager.answer(request, &Silent).await.unwrap();
-    assert!(!answer.to_string().contains("token-hash"), "{answer}");
+    assert!(!answer.to_string().contains("hunter2"), "{answer}");
     let list: FileList = serde_json::from_value(answer).unwrap();
     // Many share the same timestamp.
     let mut names: Vec<String> = list.items.into_iter().map(|file| file.spec.snapshot_name).collect();
@@ -51,7 +58,7 @@ async fn list(manager: &SnapshotManager) -> Vec<String> {
     names
 }
 
-async fn put(store: &FaultyStore, key: &str) -> i64 {
+pub(super) async fn put(store: &FaultyStore, key: &str) -> i64 {
     let put = PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
     store.put(put).await.unwrap().header.unwrap().revision
 }
@@ -115,9 +122,13 @@ fn a_prune_keeps_in_the_bucket_what_was_set_for_it() {
 async fn files_named_after_a_snapshot_are_neither_pruned_nor_counted() {
     let dir = tempfile::tempdir().unwrap();
     let manager = manager(&FaultyStore::new(), dir.path(), "s1");
-    std::fs::create_dir_all(dir.path().join("s1")).unwrap();
+    set_identity(&manager, "own", 1).await;
+    let own = ask(&manager, json!({"operation": "save", "name": ["own"]})).await.unwrap().created.remove(0);
+    std::fs::write(dir.path().join("s1/on-demand-s1-0"), "of no known cluster").unwrap();
     for end in ["1", "1.keep", "2.zip", "2.zip.gpg", "3.zst.enc", "4", "4.sha256", "5", "5.sha256"] {
-        std::fs::write(dir.path().join(format!("s1/on-demand-s1-{end}")), "x").unwrap();
+        for dir in ["s1", "s1/.metadata"].map(|below| dir.path().join(below)) {
+            std::fs::copy(dir.join(&own), dir.join(format!("on-demand-s1-{end}"))).unwrap();
+        }
     }
     let deleted = ask(&manager, json!({"operation": "prune"})).await.unwrap().deleted;
     assert_eq!(deleted, ["on-demand-s1-1", "on-demand-s1-2.zip", "on-demand-s1-3.zst.enc"]);
@@ -128,6 +139,7 @@ async fn the_oldest_go_and_a_failure_is_told_until_it_is_over() {
     let dir = tempfile::tempdir().unwrap();
     let store = FaultyStore::new();
     let manager = manager(&store, dir.path(), "s1");
+    set_identity(&manager, "own", 1).await;
     let mut names = Vec::new();
     for _ in 0..3 {
         names.extend(ask(&manager, json!({"operation": "save"})).await.unwrap().created);

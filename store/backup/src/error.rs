@@ -32,6 +32,12 @@ pub enum Error {
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
+    /// Whether a bucket refused the request with HTTP status 403, as it does for a key without the permission.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Error::Place { what, .. } if what.contains("403 Forbidden"))
+    }
+
     /// A backend error.
     pub(crate) fn place(place: impl std::fmt::Display, what: impl std::fmt::Display) -> Self {
         Error::Place { place: place.to_string(), what: what.to_string() }

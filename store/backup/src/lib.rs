@@ -8,6 +8,7 @@
 //! * [`place`]: backends: a directory, a bucket.
 //! * [`envelope`]: compression and encryption.
 //! * [`Info`]: a snapshot's metadata; [`Notes`]: the part of it embedded in the snapshot.
+//! * [`Origin`]: the cluster that it was taken of, which an [`Entry`] adds to its metadata.
 //!
 //! An incremental snapshot holds only the changes since its parent. [`Repository::chain`] finds the
 //! chain to a revision or a time.
@@ -17,6 +18,7 @@
 //! - Never give a file its final name before it is complete and durable.
 //! - Never delete a snapshot because something else could not be read.
 
+mod entry;
 pub mod envelope;
 mod error;
 mod info;
@@ -27,6 +29,7 @@ mod sidecar;
 mod stream;
 mod sums;
 
+pub use entry::{Entry, Origin};
 pub use error::{Error, Result};
 pub use info::{Info, Kind};
 pub use notes::{Moment, Notes};

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::Origin;
 use crate::error::{Error, Result};
 
 /// Format version. Higher versions are rejected.
@@ -32,6 +33,9 @@ pub struct Notes {
     /// If incremental: when its revisions were written, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moment>,
+    /// The cluster that it was taken of. Earlier releases neither write nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 }
 
 impl Notes {

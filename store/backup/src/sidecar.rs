@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
-use crate::Info;
 use crate::sums::hex;
+use crate::{Entry, Info, Origin};
 
 /// The sidecar directory, under the snapshot directory, as in K3s.
 pub(crate) const FOLDER: &str = ".metadata";
@@ -18,10 +18,11 @@ struct Sidecar {
     info: Box<RawValue>,
 }
 
-/// Encodes it.
-pub(crate) fn encode(info: &Info) -> Vec<u8> {
+/// Encodes it. Earlier releases ignore the origin.
+pub(crate) fn encode(info: &Info, origin: Option<&Origin>) -> Vec<u8> {
+    let entry = Entry { origin: origin.cloned(), ..info.clone().into() };
     let encode = || {
-        let info = serde_json::value::to_raw_value(info)?;
+        let info = serde_json::value::to_raw_value(&entry)?;
         serde_json::to_vec(&Sidecar { sum: hex(&Sha256::digest(info.get())), info })
     };
     // Only strings and numbers: cannot fail.
@@ -29,7 +30,7 @@ pub(crate) fn encode(info: &Info) -> Vec<u8> {
 }
 
 /// `None` if it is corrupt or K3s's: the snapshot itself may be intact.
-pub(crate) fn decode(text: &[u8]) -> Option<Info> {
+pub(crate) fn decode(text: &[u8]) -> Option<Entry> {
     let sidecar: Sidecar = serde_json::from_slice(text).ok()?;
     let whole = hex(&Sha256::digest(sidecar.info.get())) == sidecar.sum;
     whole.then(|| serde_json::from_str(sidecar.info.get()).ok()).flatten()

@@ -8,12 +8,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use sha2::{Digest, Sha256};
 use tempfile::NamedTempFile;
 
-use super::{Backend, Told, check_name, sort, taken};
+use super::share::Share;
+use super::{Backend, Told, check_name, infos, sort, taken};
 use crate::repository::UNPACKED;
 use crate::stream::{CHUNK, Outgoing, pipe};
-use crate::{ByteStream, Error, Info, Result, sidecar};
+use crate::sums::hex;
+use crate::{ByteStream, Entry, Error, Info, Origin, Result, sidecar};
 
 /// Names of partial files, never valid for a snapshot.
 const PART: (&str, &str) = (".snapshot-", ".part");
@@ -26,12 +29,38 @@ const LEFT_UNPACKED: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Debug, Clone)]
 pub struct Folder {
     dir: PathBuf,
+    mount_record: Option<PathBuf>,
 }
 
 impl Folder {
     /// The directory is created on the first write.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self { dir: dir.into(), mount_record: None }
+    }
+
+    /// Makes listing, writing and deleting fail while the directory or the mount that the file `record` knows is gone.
+    #[must_use]
+    pub fn with_mount_record(self, record: PathBuf) -> Self {
+        Self { mount_record: Some(record), ..self }
+    }
+
+    /// Updates the file of [`Folder::with_mount_record`], as each write does.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the directory or its mount is gone.
+    pub async fn record_mount(&self) -> Result<()> {
+        self.blocking(Folder::record_mount_now).await
+    }
+
+    fn record_mount_now(&self) -> Result<()> {
+        if let Some(share) = self.check_share()? {
+            share.record();
+        }
+        Ok(())
+    }
+
+    fn check_share(&self) -> Result<Option<Share<'_>>> {
+        self.mount_record.as_ref().map(|record| Share::check(&self.dir, record)).transpose()
     }
 
     /// The file's path.
@@ -58,7 +87,8 @@ impl Folder {
         self.dir.join(sidecar::FOLDER).join(name)
     }
 
-    fn list_now(&self) -> Result<Vec<Info>> {
+    fn list_now(&self) -> Result<Vec<Entry>> {
+        self.check_share()?;
         let entries = match fs::read_dir(&self.dir) {
             Ok(entries) => entries,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -75,7 +105,7 @@ impl Folder {
         Ok(found)
     }
 
-    fn find_now(&self, name: &str) -> Result<Option<Info>> {
+    fn find_now(&self, name: &str) -> Result<Option<Entry>> {
         let data = match fs::metadata(self.path(name)) {
             Ok(data) => data,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -84,30 +114,32 @@ impl Folder {
         if !data.is_file() {
             return Ok(None);
         }
-        let known = fs::read(self.sidecar(name)).ok().and_then(|text| sidecar::decode(&text));
-        let mut info = known.unwrap_or_else(|| {
+        let text = fs::read(self.sidecar(name));
+        let mut entry = text.as_ref().ok().and_then(|text| sidecar::decode(text)).unwrap_or_else(|| {
             let changed = data.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
             Info { size: data.len(), ..Info::of_name(name, changed.map_or(0, |at| at.as_millis() as i64)) }
+                .into()
         });
-        info.name = name.to_owned();
-        info.location = self.location(name);
-        Ok(Some(info))
+        entry.unreadable = text.err().filter(|e| e.kind() != io::ErrorKind::NotFound).map(|e| e.to_string());
+        entry.info.name = name.to_owned();
+        entry.info.location = self.location(name);
+        Ok(Some(entry))
     }
 
     /// A temporary file, deleted unless it is persisted.
-    fn part(&self, dir: &Path) -> io::Result<NamedTempFile> {
+    fn part(&self, dir: &Path, prefix: &str) -> io::Result<NamedTempFile> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        tempfile::Builder::new().prefix(PART.0).suffix(PART.1).tempfile_in(dir)
+        tempfile::Builder::new().prefix(prefix).suffix(PART.1).tempfile_in(dir)
     }
 
-    /// Deletes leftovers of processes killed during a write or a diff.
-    fn sweep(&self) -> io::Result<()> {
+    /// Deletes leftovers of processes killed during a write with this prefix, or during a diff.
+    fn sweep(&self, prefix: &str) -> io::Result<()> {
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let name = entry.file_name();
             let name = name.to_string_lossy();
             let age = || SystemTime::now().duration_since(entry.metadata().ok()?.modified().ok()?).ok();
-            if name.starts_with(PART.0) && name.ends_with(PART.1) && age().is_some_and(|age| age > LEFT) {
+            if name.starts_with(prefix) && name.ends_with(PART.1) && age().is_some_and(|age| age > LEFT) {
                 fs::remove_file(entry.path())?;
             } else if name.starts_with(UNPACKED) && age().is_some_and(|age| age > LEFT_UNPACKED) {
                 fs::remove_dir_all(entry.path())?;
@@ -117,11 +149,12 @@ impl Folder {
     }
 
     /// Renames a complete file into place, with its sidecar.
-    fn keep(&self, info: &Info, part: NamedTempFile) -> Result<()> {
+    fn keep(&self, info: &Info, origin: Option<&Origin>, part: NamedTempFile) -> Result<()> {
         part.as_file().sync_all().map_err(self.failed())?;
+        self.record_mount_now()?;
         let known = self.dir.join(sidecar::FOLDER);
-        let mut beside = self.part(&known).map_err(self.failed())?;
-        beside.write_all(&sidecar::encode(info)).map_err(self.failed())?;
+        let mut beside = self.part(&known, PART.0).map_err(self.failed())?;
+        beside.write_all(&sidecar::encode(info, origin)).map_err(self.failed())?;
         beside.as_file().sync_all().map_err(self.failed())?;
         // With two writers of one name, the second must not replace the first's sidecar.
         let dir = File::open(&self.dir).map_err(self.failed())?;
@@ -143,23 +176,45 @@ impl Backend for Folder {
     }
 
     async fn list(&self) -> Result<Vec<Info>> {
+        self.entries().await.map(infos)
+    }
+
+    async fn entries(&self) -> Result<Vec<Entry>> {
         self.blocking(Folder::list_now).await
     }
 
     async fn find(&self, name: &str) -> Result<Option<Info>> {
-        check_name(name)?;
-        let name = name.to_owned();
-        self.blocking(move |folder| folder.find_now(&name)).await
+        Ok(self.entry(name).await?.map(|entry| entry.info))
     }
 
-    async fn write(&self, name: &str, mut content: ByteStream, told: Told) -> Result<Info> {
+    async fn entry(&self, name: &str) -> Result<Option<Entry>> {
+        check_name(name)?;
+        let name = name.to_owned();
+        self.blocking(move |folder| folder.check_share().and_then(|_| folder.find_now(&name))).await
+    }
+
+    async fn write(&self, name: &str, content: ByteStream, told: Told) -> Result<Info> {
+        self.write_entry(name, content, told, None).await
+    }
+
+    async fn write_entry(
+        &self,
+        name: &str,
+        mut content: ByteStream,
+        told: Told,
+        origin: Option<&Origin>,
+    ) -> Result<Info> {
         check_name(name)?;
         if self.path(name).exists() {
             return Err(taken(&self.location(name)));
         }
-        let begin = |folder: &Folder| {
-            let part = folder.part(&folder.dir).map_err(folder.failed())?;
-            if let Err(error) = folder.sweep() {
+        // Clusters that share the directory sweep only their own files.
+        let cluster = origin.map(|origin| hex(&Sha256::digest(&origin.cluster)[..8])).unwrap_or_default();
+        let prefix = format!("{}{cluster}", PART.0);
+        let begin = move |folder: &Folder| {
+            folder.check_share()?;
+            let part = folder.part(&folder.dir, &prefix).map_err(folder.failed())?;
+            if let Err(error) = folder.sweep(&prefix) {
                 tracing::warn!(dir = %folder.dir.display(), %error, "failed to delete the files of an incomplete snapshot");
             }
             Ok(part)
@@ -172,7 +227,8 @@ impl Backend for Folder {
                 .await?;
         }
         let info = Info { location: self.location(name), ..told.await? };
-        self.blocking(move |folder| folder.keep(&info, part).map(|()| info)).await
+        let origin = origin.cloned();
+        self.blocking(move |folder| folder.keep(&info, origin.as_ref(), part).map(|()| info)).await
     }
 
     async fn read(&self, name: &str) -> Result<ByteStream> {
@@ -206,6 +262,7 @@ impl Backend for Folder {
         check_name(name)?;
         let files = [self.path(name), self.sidecar(name)];
         self.blocking(move |folder| {
+            folder.check_share()?;
             for file in files {
                 match fs::remove_file(&file) {
                     Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(folder.failed()(e)),

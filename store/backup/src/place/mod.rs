@@ -2,6 +2,7 @@
 
 mod bucket;
 mod folder;
+mod share;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
@@ -9,7 +10,7 @@ use futures::future::BoxFuture;
 pub use bucket::{Bucket, BucketConfig, Lookup};
 pub use folder::Folder;
 
-use crate::{ByteStream, Info, Result};
+use crate::{ByteStream, Entry, Info, Origin, Result};
 
 /// A file's metadata, available once it is fully read.
 pub type Told = BoxFuture<'static, Result<Info>>;
@@ -38,6 +39,27 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Deletes a file and its metadata. A missing file is not an error.
     async fn delete(&self, name: &str) -> Result<()>;
+
+    /// As [`Backend::list`], with origins. An unreadable sidecar is no error.
+    async fn entries(&self) -> Result<Vec<Entry>> {
+        Ok(self.list().await?.into_iter().map(Entry::from).collect())
+    }
+
+    /// As [`Backend::find`], with the origin. An unreadable sidecar is no error.
+    async fn entry(&self, name: &str) -> Result<Option<Entry>> {
+        Ok(self.find(name).await?.map(Entry::from))
+    }
+
+    /// As [`Backend::write`], and stores the origin with the metadata if the backend can.
+    async fn write_entry(
+        &self,
+        name: &str,
+        content: ByteStream,
+        told: Told,
+        _origin: Option<&Origin>,
+    ) -> Result<Info> {
+        self.write(name, content, told).await
+    }
 }
 
 #[doc(hidden)]
@@ -59,11 +81,16 @@ pub fn check_name(name: &str) -> Result<()> {
 }
 
 /// Sorts in listing order.
-fn sort(found: &mut [Info]) {
-    found.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
+pub(crate) fn sort(found: &mut [Entry]) {
+    found.sort_by(|a, b| (a.info.created, &a.info.name).cmp(&(b.info.created, &b.info.name)));
+}
+
+/// The metadata of each entry.
+pub(crate) fn infos(entries: Vec<Entry>) -> Vec<Info> {
+    entries.into_iter().map(|entry| entry.info).collect()
 }
 
 /// The file already exists.
-fn taken(location: &str) -> crate::Error {
+pub(crate) fn taken(location: &str) -> crate::Error {
     crate::Error::Refused(format!("{location} already exists"))
 }

@@ -1,7 +1,7 @@
 //! Resolves snapshot chains.
 //!
 //! A backend may hold several histories: each restore to an older state starts a new one, which
-//! reuses the revisions after that state. Snapshots do not record this, but their times reveal it:
+//! reuses the revisions after that state. Snapshots of earlier releases have no epoch, but their times reveal it:
 //! if a later one has a lower revision, there was a rollback between them.
 //!
 //! Not detected: restoring a history that an earlier restore abandoned, at a higher revision than
@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::Repository;
-use crate::{Error, Info, Result};
+use crate::{Entry, Error, Info, Result};
 
 /// Tolerated clock skew between nodes, in milliseconds.
 const SKEW: i64 = 10_000;
@@ -45,10 +45,37 @@ impl Repository {
     /// # Errors
     /// The same.
     pub async fn chains(&self, target: &Target) -> Result<Vec<Vec<Info>>> {
-        let listing = self.list().await;
-        let found = chains(&listing.found, target);
-        found.map_err(|error| listing.problems.into_iter().next().unwrap_or(error))
+        let (mut entries, problems) = self.entries().await;
+        match target {
+            Target::Snapshot(_) => entries.sort_by_key(|entry| entry.is_foreign(self.cluster())),
+            _ => entries.retain(|entry| !entry.is_foreign(self.cluster())),
+        }
+        chains(&linked(&entries), target).map_err(|error| problems.into_iter().next().unwrap_or(error))
     }
+}
+
+impl Target {
+    /// As [`Repository::chain`], among these entries. It never joins two clusters or epochs.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if no chain reaches it.
+    pub fn chain_in(&self, entries: &[Entry]) -> Result<Vec<Info>> {
+        chains(&linked(entries), self).map(|mut chains| chains.swap_remove(0))
+    }
+}
+
+/// The entries' metadata. An increment loses a parent that is of another cluster or epoch.
+fn linked(entries: &[Entry]) -> Vec<Info> {
+    // The first of a name counts, as in `Links`.
+    let origins = entries.iter().rev().filter_map(|entry| Some((&entry.info.name, entry.origin.as_ref()?)));
+    let origins: BTreeMap<_, _> = origins.collect();
+    let link = |entry: &Entry| {
+        let fits = |parent: &String| {
+            origins.get(parent).zip(entry.origin.as_ref()).is_none_or(|(its, own)| its.is_same_history(own))
+        };
+        Info { parent: entry.info.parent.clone().filter(fits), ..entry.info.clone() }
+    };
+    entries.iter().map(link).collect()
 }
 
 /// Snapshots by name; among copies, the first with metadata.

@@ -52,7 +52,7 @@ impl Repository {
     pub async fn unpack(&self, name: &str, progress: &dyn Progress) -> Result<Option<EtcdSnapshot>> {
         let mut problem = None;
         for place in &self.places {
-            let opened = match place.find(name).await {
+            let opened = match self.copy_in(place.as_ref(), name).await {
                 Ok(Some(info)) => self.opened(place.as_ref(), &info, progress).await,
                 Ok(None) => continue,
                 Err(error) => Err(error),
@@ -74,7 +74,7 @@ impl Repository {
         into: &Path,
         progress: &dyn Progress,
     ) -> Result<Option<Info>> {
-        let Some(info) = place.find(name).await? else { return Ok(None) };
+        let Some(info) = self.copy_in(place, name).await? else { return Ok(None) };
         let dir = folder_of(into);
         let failed = |error: io::Error| Error::place(into.display(), error);
         let part = tempfile::Builder::new()

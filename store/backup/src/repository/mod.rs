@@ -17,8 +17,8 @@ pub use save::{Failure, Save, Saved};
 pub use verify::Report;
 
 use crate::envelope::Key;
-use crate::place::Backend;
-use crate::{Error, Info, Result};
+use crate::place::{Backend, infos, sort};
+use crate::{Entry, Error, Info, Result};
 
 /// Receives progress updates.
 pub trait Progress: Send + Sync {
@@ -39,6 +39,8 @@ pub struct Repository {
     places: Vec<Arc<dyn Backend>>,
     keys: Vec<Key>,
     scratch: PathBuf,
+    cluster: Option<String>,
+    warnings: Vec<String>,
 }
 
 /// Snapshots found, and backend errors.
@@ -53,7 +55,7 @@ impl Repository {
     /// A repository of these backends, tried in order.
     #[must_use]
     pub fn new(places: Vec<Arc<dyn Backend>>) -> Self {
-        Self { places, keys: Vec::new(), scratch: std::env::temp_dir() }
+        Self { places, keys: Vec::new(), scratch: std::env::temp_dir(), cluster: None, warnings: Vec::new() }
     }
 
     /// Adds a backend that is tried first.
@@ -78,21 +80,68 @@ impl Repository {
         self
     }
 
+    /// Sets the cluster on whose behalf it is read. Another cluster's snapshots are then reached only by
+    /// [`Repository::entries`], and by a name that this cluster does not use.
+    #[must_use]
+    pub fn with_cluster(mut self, id: Option<&str>) -> Self {
+        self.cluster = id.map(str::to_owned);
+        self
+    }
+
+    /// The ID given to [`Repository::with_cluster`].
+    #[must_use]
+    pub fn cluster(&self) -> Option<&str> {
+        self.cluster.as_deref()
+    }
+
+    /// Adds a reason why it may lack snapshots that the user expects.
+    #[must_use]
+    pub fn with_warning(mut self, warning: String) -> Self {
+        self.warnings.push(warning);
+        self
+    }
+
+    /// Those of [`Repository::with_warning`].
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
     fn encrypts(&self) -> bool {
         !self.keys.is_empty()
     }
 
     /// Lists all backends.
     pub async fn list(&self) -> Listing {
-        let mut listing = Listing { found: Vec::new(), problems: Vec::new() };
+        let (mut entries, problems) = self.entries().await;
+        entries.retain(|entry| !entry.is_foreign(self.cluster()));
+        Listing { found: infos(entries), problems }
+    }
+
+    /// The files of all backends and clusters, oldest first, and the errors of failed backends.
+    pub async fn entries(&self) -> (Vec<Entry>, Vec<Error>) {
+        let (mut entries, mut problems) = (Vec::new(), Vec::new());
         for place in &self.places {
-            match place.list().await {
-                Ok(found) => listing.found.extend(found),
-                Err(problem) => listing.problems.push(problem),
+            match place.entries().await {
+                Ok(found) => entries.extend(found),
+                Err(problem) => problems.push(problem),
             }
         }
-        listing.found.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
-        listing
+        sort(&mut entries);
+        (entries, problems)
+    }
+
+    /// A backend's copy of a snapshot. Another cluster's file that only shares its name is none.
+    async fn copy_in(&self, place: &dyn Backend, name: &str) -> Result<Option<Info>> {
+        let Some(entry) = place.entry(name).await? else { return Ok(None) };
+        if entry.is_foreign(self.cluster()) {
+            for other in &self.places {
+                if other.entry(name).await?.is_some_and(|other| !other.is_foreign(self.cluster())) {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(entry.info))
     }
 
     /// Deletes a snapshot from every backend.

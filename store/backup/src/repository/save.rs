@@ -9,9 +9,9 @@ use skiff_store::{SnapshotSpec, Store};
 
 use super::{Progress, Repository};
 use crate::envelope::{Compression, Wrapping, wrap};
-use crate::place::Backend;
+use crate::place::{Backend, taken};
 use crate::sums::compared;
-use crate::{Error, Info, Kind, Notes, Result};
+use crate::{Entry, Error, Info, Kind, Notes, Origin, Result};
 
 /// Interval between progress reports.
 const TOLD: Duration = Duration::from_millis(200);
@@ -61,7 +61,9 @@ impl Repository {
         let mut source: Option<(&dyn Backend, Info)> = None;
         for place in &self.places {
             let kept = match &source {
-                Some((from, info)) => relay(*from, info, place.as_ref(), progress).await,
+                Some((from, info)) => {
+                    relay(*from, info, save.notes.origin.as_ref(), place.as_ref(), progress).await
+                }
                 None => self.take(store, save, &name, place.as_ref(), progress).await,
             };
             match kept {
@@ -117,30 +119,39 @@ impl Repository {
             let sums = sums.await.map_err(|error| Error::place(&info.name, error))??;
             Ok(Info { size: sums.size, sums: sums.parts, ..info })
         };
-        telling(progress, "write", size, &done, place.write(name, file, Box::pin(told))).await
+        let write = place.write_entry(name, file, Box::pin(told), save.notes.origin.as_ref());
+        telling(progress, "write", size, &done, write).await
     }
 
-    /// Copies a snapshot from the first backend that has it to those that lack it, if any.
+    /// Copies a snapshot from the first backend that has it to those that lack it, if any. One that has
+    /// a different file of that name fails with [`Error::Refused`].
     ///
     /// # Errors
     /// [`Error::Refused`] if no backend has it; if every copy failed, the first backend's error.
     pub async fn copy(&self, name: &str, progress: &dyn Progress) -> Result<Saved> {
         let mut saved = Saved { kept: Vec::new(), failed: Vec::new() };
         let mut lacking = Vec::new();
-        let mut source: Option<(&dyn Backend, Info)> = None;
+        let mut source: Option<(&dyn Backend, Entry)> = None;
         for place in &self.places {
-            match place.find(name).await {
-                Ok(Some(info)) => {
-                    source.get_or_insert_with(|| (place.as_ref(), info.clone()));
-                    saved.kept.push(info);
+            match place.entry(name).await {
+                Ok(Some(entry))
+                    if source.as_ref().is_some_and(|(_, first)| differ(&first.info, &entry.info)) =>
+                {
+                    saved
+                        .failed
+                        .push(Failure { error: taken(&entry.info.location), location: entry.info.location });
+                }
+                Ok(Some(entry)) => {
+                    source.get_or_insert_with(|| (place.as_ref(), entry.clone()));
+                    saved.kept.push(entry.info);
                 }
                 Ok(None) => lacking.push(place.as_ref()),
                 Err(error) => saved.failed.push(Failure { location: place.location(name), error }),
             }
         }
-        if let Some((from, info)) = source {
+        if let Some((from, entry)) = source {
             for place in lacking {
-                match relay(from, &info, place, progress).await {
+                match relay(from, &entry.info, entry.origin.as_ref(), place, progress).await {
                     Ok(info) => saved.kept.push(info),
                     Err(error) => saved.failed.push(Failure { location: place.location(name), error }),
                 }
@@ -160,12 +171,23 @@ impl Saved {
     }
 }
 
+/// Whether two files are known to have different contents.
+fn differ(a: &Info, b: &Info) -> bool {
+    a.size != b.size || !a.sums.is_empty() && !b.sums.is_empty() && a.sums != b.sums
+}
+
 /// Copies a file between backends, verifying its checksums.
-async fn relay(from: &dyn Backend, info: &Info, to: &dyn Backend, progress: &dyn Progress) -> Result<Info> {
+async fn relay(
+    from: &dyn Backend,
+    info: &Info,
+    origin: Option<&Origin>,
+    to: &dyn Backend,
+    progress: &dyn Progress,
+) -> Result<Info> {
     let done = Arc::new(AtomicU64::new(0));
     let content = counted(compared(from.read(&info.name).await?, info), done.clone());
     let told = info.clone();
-    let write = to.write(&info.name, content, Box::pin(async move { Ok(told) }));
+    let write = to.write_entry(&info.name, content, Box::pin(async move { Ok(told) }), origin);
     telling(progress, "copy", info.size, &done, write).await
 }
 

@@ -38,7 +38,7 @@ impl Repository {
     pub async fn verify(&self, name: &str, progress: &dyn Progress) -> Result<Report> {
         let mut found: Option<Report> = None;
         for place in &self.places {
-            let Some(info) = place.find(name).await? else { continue };
+            let Some(info) = self.copy_in(place.as_ref(), name).await? else { continue };
             let mut report = self.verify_copy(place.as_ref(), info, progress).await?;
             if let Some(other) = &mut found {
                 other.copies.append(&mut report.copies);
