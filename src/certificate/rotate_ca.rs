@@ -47,7 +47,7 @@ async fn run(settings: &Settings) -> Result<String, String> {
     let request = CaRotationRequest { files, force: settings.bool("force"), drop_old };
     let body = serde_json::to_vec(&request).map_err(|e| e.to_string())?;
     let token = ask(settings, Method::PUT, "/cert/cacerts", Some(body)).await?;
-    Ok(match drop_old {
+    let done = match drop_old {
         true => "The old CAs are no longer trusted, and old tokens can no longer be used to join. The current tokens are \
              in server/token and server/agent-token.\n"
             .to_owned(),
@@ -57,7 +57,11 @@ async fn run(settings: &Settings) -> Result<String, String> {
              valid until the old CAs are dropped. Once all nodes have switched, drop them:\n    skiff certificate \
              rotate-ca --drop-old\n"
         ),
-    })
+    };
+    Ok(format!(
+        "{done}Take a snapshot now (skiff etcd-snapshot save): earlier ones bring back the old CAs, and need the token \
+         of their time.\n"
+    ))
 }
 
 /// The files of a directory that hold CAs, in base64.

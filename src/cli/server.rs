@@ -77,11 +77,13 @@ const OWN: &[Flag] = &[
     on(Cluster, "cluster-init", Bool, "false", "Initialize a new cluster. This is the default without --server; every server can be joined."),
     on(Cluster, "cluster-reset", Bool, "false", "Reset the cluster to this server as its only member, from its own data or a snapshot, then exit. The old data is moved aside and the other servers rejoin."),
     on(Cluster, "cluster-reset-restore-path", Text, "", "With --cluster-reset: snapshot to restore, as a name, file path or s3:// URL. etcd, K3s and RKE2 snapshots are accepted."),
+    on(Cluster, "cluster-reset-new-id", Bool, "false", "With --cluster-reset: restore a copy as a separate cluster, with an ID of its own. The original may keep running."),
     on(Cluster, "to-revision", Int, "0", "With --cluster-reset-restore-path: restore up to this revision."),
     on(Cluster, "to-time", Text, "", "With --cluster-reset-restore-path: restore up to this RFC 3339 time, such as 2026-01-31T03:00:00Z."),
     on(Cluster, "bump-revision", Int, "-1", "With --cluster-reset: increase the revision by this amount and mark earlier revisions as compacted, so that clients that saw later revisions relist. -1 chooses an amount that is large enough; 0 keeps the revision and the history."),
 
     on(Database, "datastore-endpoint", Text, "", "External datastore to use instead of the embedded one: a postgres://, mysql:// or sqlite:// URL, or etcd endpoints such as https://a:2379,b:2379."),
+    on(Database, "accept-datastore", Text, "", "Serve an empty, foreign or outdated datastore in place of the cluster epoch with this number, which the refusal prints."),
     on(Database, "datastore-cafile", Text, "", "CA bundle (PEM) for verifying the datastore's certificate."),
     on(Database, "datastore-certfile", Text, "", "Client certificate (PEM) for the datastore."),
     on(Database, "datastore-keyfile", Text, "", "Private key (PEM) for that certificate."),

@@ -3,6 +3,7 @@
 
 use std::process::ExitCode;
 
+use super::arguments::{flag, server_name};
 use super::{Subcommand, usage_error};
 use crate::cli::flag::Kind;
 use crate::cli::server::SERVER;
@@ -30,10 +31,12 @@ Usage:
   skiff etcd-snapshot restore s3://BUCKET/FOLDER/NAME --s3 [flags]
                                                An object in S3; NAME may be \"newest\".
 
-It reads the server's config file and takes all flags of skiff server. On a new machine
-it needs --token or --token-file: the cluster's token at the time of the snapshot. With
---to-revision or --to-time it restores to that point in time. The snapshot and S3 flags
-also accept the short names that skiff etcd-snapshot --help lists, such as --s3-endpoint.
+It takes all flags of skiff server, and reads the rest from the installed service and the
+config file. On a new machine it needs --token or --token-file: the cluster's token at the
+time of the snapshot. With --to-revision or --to-time it restores to that point in time,
+and with --cluster-reset-new-id as a separate cluster. The snapshot and S3 flags also
+accept the short names that skiff etcd-snapshot --help lists, such as --s3-endpoint.
+skiff etcd-snapshot drill tests a restore with the same arguments.
 ";
 
 /// Runs the subcommand with the arguments after its name.
@@ -47,23 +50,23 @@ pub(super) fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     let Some(path) = words.next() else {
         return usage_error(&format!("specify the snapshot: {USAGE}; skiff etcd-snapshot ls lists them"));
     };
-    let reset = ["--cluster-reset".to_owned(), format!("--cluster-reset-restore-path={path}")];
-    server::main(reset.into_iter().chain(flags).chain(words))
+    server::main(reset_flags(&path).into_iter().chain(flags).chain(words))
+}
+
+/// The flags of `skiff server` that restore a snapshot.
+pub(super) fn reset_flags(snapshot: &str) -> Vec<String> {
+    vec!["--cluster-reset".to_owned(), format!("--cluster-reset-restore-path={snapshot}")]
 }
 
 /// Splits arguments into flags with their values, under the server's names, and positional arguments.
 fn server_flags(mut arguments: impl Iterator<Item = String>) -> (Vec<String>, Vec<String>) {
     let (mut flags, mut words) = (Vec::new(), Vec::new());
     while let Some(argument) = arguments.next() {
-        let Some(body) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
+        let Some((name, inline)) = flag(&argument) else {
             words.push(argument);
             continue;
         };
-        let (name, inline) = body.split_at(body.find('=').unwrap_or(body.len()));
-        let renamed = || match ETCD_SNAPSHOT.find(name)?.name {
-            "etcd-token" => SERVER.find("token"),
-            long => SERVER.find(long),
-        };
+        let renamed = || SERVER.find(server_name(ETCD_SNAPSHOT.find(name)?.name));
         match SERVER.find(name).or_else(renamed) {
             Some(flag) => {
                 flags.push(format!("--{}{inline}", flag.name));

@@ -3,31 +3,44 @@
 use std::path::Path;
 
 use serde_json::Value;
-use skiff_backup::Repository;
-use skiff_control_plane::layout::Layout;
-use skiff_control_plane::reset::Restore;
 use skiff_control_plane::reset::drill::{Drill, data_dir};
+use skiff_control_plane::{k3s_datastore, snapshots};
+use skiff_sql::endpoint::Endpoint;
 use skiff_store_tools::etcdutl::ScratchDir;
 
-use super::reset::member_builder;
+use super::reset::{member_builder, new_member, options};
+use super::service::Inherited;
+use crate::cli::server::SERVER;
 use crate::cli::table::ETCD;
 use crate::cli::{Request, Settings};
 use crate::config::Config as EtcdConfig;
 use crate::etcd::Running;
+use crate::process;
 
-/// Test-restores a snapshot, and returns the report.
+/// Tests the restore that `skiff server` would do with these arguments, and returns the report.
 ///
 /// # Errors
-/// The snapshot cannot be restored, or the restored data differs.
-pub(crate) async fn drill(
-    repository: &Repository,
-    layout: &Layout,
-    request: &Restore,
-) -> Result<Value, String> {
+/// That restore would fail, or the restored data differs.
+pub(crate) async fn drill(restore: Inherited) -> Result<Value, String> {
+    let parsed = Settings::parse_layers(&SERVER, restore.arguments, process::environment());
+    let Request::Run(flags) = parsed.map_err(|error| error.to_string())? else {
+        return Err("see skiff etcd-snapshot --help".to_owned());
+    };
+    let config = super::configure(&flags, restore.has_token)?;
+    let request =
+        config.reset.as_ref().and_then(|reset| reset.restore.as_ref()).ok_or("specify a snapshot")?;
+    if let Some(Endpoint::Sqlite(sqlite)) = &config.datastore {
+        k3s_datastore::refuse_sqlite(&sqlite.path).await?;
+    }
+    let (identity, new_member) = new_member(&config)?;
+    let layout = &config.layout;
+    let repository = snapshots::repository_for(&config.snapshots.places, &config.layout, &request.path)?;
     let sockets = ScratchDir::new(None).map_err(|error| error.to_string())?;
-    let config = || settings(&data_dir(layout), sockets.path());
-    let drill = Drill::restore(repository, layout, request, member_builder(config()?, Some(0))).await?;
-    let mut member = Running::start(config()?).await?;
+    let member_config = || settings(&data_dir(layout), sockets.path());
+    let mut drill =
+        Drill::restore(&repository, layout, request, member_builder(member_config()?, Some(0))).await?;
+    drill.check(&options(&config, &identity, &new_member), &config.reset_policy).await?;
+    let mut member = Running::start(member_config()?).await?;
     let comparison = drill.verify(&*member.node()).await;
     member.stop().await;
     Ok(drill.report(comparison?))

@@ -27,7 +27,14 @@ pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> 
 
 /// Resets the cluster.
 pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::ResetReport, String> {
-    let prepared = reset::prepare(&config.layout, request)?;
+    let prepared = reset::prepare(&config.layout, request)?.with_policy(config.reset_policy.clone());
+    let (identity, member) = new_member(config)?;
+    let create = member_builder(member_config(config, &member)?, request.bump);
+    prepared.run(&options(config, &identity, &member), create, fill_database).await
+}
+
+/// This server and its member after a reset.
+pub(super) fn new_member(config: &Config) -> Result<(ServerIdentity, EtcdMember), String> {
     let is_wal_dir = |argument: &&String| argument.trim_start_matches('-').starts_with("wal-dir=");
     if let Some(argument) = config.etcd_args.iter().find(is_wal_dir) {
         return Err(format!(
@@ -37,16 +44,22 @@ pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::Res
     }
     let identity = ServerIdentity::of(config)?;
     let member = EtcdMember { name: generate_name(&identity.node)?, address: identity.etcd_address };
-    let create = member_builder(member_config(config, &member)?, request.bump);
-    let options = ResetOptions {
+    Ok((identity, member))
+}
+
+pub(super) fn options<'a>(
+    config: &'a Config,
+    identity: &'a ServerIdentity,
+    member: &'a EtcdMember,
+) -> ResetOptions<'a> {
+    ResetOptions {
         node: &identity.node,
         member_name: &member.name,
         supervisor: &identity.supervisor,
         token: config.token.as_ref(),
         storage: &config.snapshots.places,
         datastore: config.datastore.as_ref(),
-    };
-    prepared.run(&options, create, fill_database).await
+    }
 }
 
 /// The configuration of a first start, with a cluster token that no other cluster has had.
@@ -82,6 +95,7 @@ pub(super) fn from_settings(settings: &Settings) -> Result<Option<Reset>, String
     if !settings.bool("cluster-reset") {
         let alone = [
             ("cluster-reset-restore-path", !path.is_empty()),
+            ("cluster-reset-new-id", settings.bool("cluster-reset-new-id")),
             ("to-revision or --to-time", until != Until::End),
             ("bump-revision", bump.is_some_and(|by| by != 0)),
         ];

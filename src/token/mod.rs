@@ -100,6 +100,8 @@ async fn rotate(settings: &Settings) -> Result<String, String> {
     let token = ask(settings, Method::PUT, "/token", Some(body)).await?;
     Ok(format!(
         "{token}\nThe other servers switch to the new token within seconds. Update --token wherever it is set; \
-         agents that join from now on need the new token.\n"
+         agents that join from now on need the new token.\nKeep the old token as long as the snapshots taken before \
+         now: they need it for a restore. Copy the new one off the cluster too, and take a snapshot: skiff \
+         etcd-snapshot save\n"
     ))
 }

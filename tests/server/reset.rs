@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use skiff_control_plane::pki::CertificateInfo;
 use skiff_test_support::Scratch;
 use skiff_test_support::settings::{number, scaled};
 
 use super::hosts::{Host, Lab, eventually};
+use super::rotation::ask;
 use super::{FIRST, cluster};
 
 /// Runs a reset to its end; answers whether it was done, and what it said.
@@ -168,6 +170,58 @@ fn a_snapshot_is_restored_here_or_elsewhere_and_only_with_its_token() {
     hosts[1].ready();
     assert_eq!((value(&hosts[1], "greeting"), aside(&hosts[1]).len()), ("hello".to_owned(), 1));
     all_vote(&hosts);
+}
+
+/// Runs a drill and then the restore, which must agree; returns the restore's output.
+fn drill_and_restore(host: &Host, arguments: &[&str]) -> Result<String, String> {
+    let [drill, restore] =
+        ["drill", "restore"].map(|command| ask(host, &[&["etcd-snapshot", command], arguments].concat()));
+    assert_eq!(drill.is_ok(), restore.is_ok(), "{drill:?}\n{restore:?}");
+    restore
+}
+
+#[test]
+fn a_snapshot_is_known_after_rotations_and_brings_its_settings_to_a_reinstalled_server() {
+    let scratch = Scratch::new("reset");
+    let lab = Lab::new(scratch.path());
+    let (mut old, mut new) = (lab.host(1), lab.host(2));
+    old.start(&["--token=the-first", "--cluster-domain=shop.internal", "--service-cidr=10.99.0.0/16"]);
+    new.start(&[]);
+    old.ready();
+    let early = snapshot(&old, "early");
+    assert!(ask(&old, &["token", "rotate"]).expect("a token").contains("Keep the old token"));
+    assert!(ask(&old, &["certificate", "rotate-ca"]).expect("CAs").contains("Take a snapshot"));
+    eventually("the old CAs are dropped", || {
+        ask(&old, &["certificate", "rotate-ca", "--drop-old"]).map(drop)
+    });
+    let late = snapshot(&old, "late");
+    old.stop();
+
+    let said = drill_and_restore(&old, &[&early]).expect_err("its token is nowhere");
+    assert!(said.contains("another token"), "{said}");
+    let said = drill_and_restore(&old, &[&early, "-t=the-first"]).expect("its own snapshot");
+    assert!(said.contains(r#"--cluster-domain is the default here and was "shop.internal""#), "{said}");
+    old.configure("token: long-outdated");
+    ask(&old, &["etcd-snapshot", "drill", &late]).expect("the replaced token was kept");
+
+    new.ready();
+    new.stop();
+    let said = drill_and_restore(&new, &[&early, "-t=the-first"]).expect_err("it has founded a cluster");
+    let remedy = said.split(' ').find(|word| word.starts_with("--accept-datastore=")).expect(&said);
+    let said = drill_and_restore(&new, &[&early, "-t=the-first", remedy]).expect("the remedy");
+    assert!(said.contains("--cluster-domain=shop.internal --service-cidr=10.99.0.0/16\n"), "{said}");
+    // A flag wins over the snapshot, and without it the default is back.
+    for (flags, domain) in [(&["--cluster-domain=other"][..], "other"), (&[], "cluster.local")] {
+        new.start(flags);
+        new.ready();
+        let pem = new.read("tls/serving-kube-apiserver.crt");
+        let names = CertificateInfo::all(pem.as_bytes()).expect("a certificate").remove(0).names;
+        for name in ["10.99.0.1".to_owned(), format!("kubernetes.default.svc.{domain}")] {
+            assert!(names.contains(&name), "{names:?}");
+        }
+        assert!(new.log().contains("--cluster-domain is "), "{}", new.log());
+        new.stop();
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! docs/backup-restore.md, typed as it is written, on the servers of docs/ha.md:
+//! docs/backup-restore.md and docs/restore.md, typed as they are written, on the servers of docs/ha.md:
 //! all data directories are deleted under load, and the cluster comes back.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use skiff_test_support::docs::blocks;
 use skiff_test_support::wait::ensure;
 
 use super::hosts::{Lab, eventually};
-use super::machine::{Machine, NAMES, follow};
+use super::machine::{Machine, NAMES, RestorePage, follow};
 
 /// Mounts the share on a machine, where the page has it, and types its settings.
 fn prepare(machine: &Machine, share: &Path, settings: &[String]) {
@@ -107,7 +107,9 @@ fn lose_everything(machines: &mut [Machine]) {
 
 #[test]
 fn a_cluster_comes_back_from_its_snapshots() {
-    let [config, save, restore, moment] = &blocks("backup-restore.md");
+    let [config, save] = &blocks("backup-restore.md");
+    let page = RestorePage::read();
+    let restore = &page.new_machines;
     let scratch = Scratch::new("disaster");
     let lab = Lab::new(scratch.path());
     let backup: PathBuf = scratch.path().join("backup");
@@ -156,14 +158,29 @@ fn a_cluster_comes_back_from_its_snapshots() {
     for machine in &machines {
         machine.host.script("sed -i 's/^10.77.0.1 first/10.77.0.6 first/' /etc/hosts");
     }
+    let hash = machines[0].run(&page.token_hash).expect("the hash of the token");
+    let refusal = machines[0].run("skiff etcd-snapshot restore newest").expect_err("it has no token");
+    assert!(refusal.contains(&format!("the hash {};", hash.trim())), "{hash}: {refusal}");
     follow(&mut machines, &restore[..2]);
     assert_eq!(etcdctl(&machines[0], "get moment --print-value-only").as_deref(), Ok("after\n"));
     machines[0].power_off();
 
     // To a moment between two snapshots.
-    let line = moment.join("\n").replace("10 minutes ago", &format!("@{at}"));
+    let line = page.point_in_time.replace("10 minutes ago", &format!("@{at}"));
     let said = machines[0].run(&line).expect("a restore to a moment");
-    assert!(said.contains("Next:"), "{said}");
+    assert!(said.contains("Next:") && said.contains("The data is as of 2"), "{said}");
     follow(&mut machines, &restore[1..]);
     assert_eq!(etcdctl(&machines[2], "get moment --print-value-only").as_deref(), Ok("before\n"));
+
+    machines[0].install("");
+    for machine in &mut machines[1..] {
+        machine.install("--server https://first:6443 --token-file token");
+    }
+    follow(&mut machines, &page.same_machines);
+    assert_eq!(etcdctl(&machines[2], "get moment").as_deref(), Ok(""));
+
+    etcdctl(&machines[0], "put moment last").expect("a write");
+    lose_everything(&mut machines[1..]);
+    follow(&mut machines, &page.no_snapshot);
+    assert_eq!(etcdctl(&machines[0], "get moment --print-value-only").as_deref(), Ok("last\n"));
 }

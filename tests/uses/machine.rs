@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use skiff_test_support::docs::blocks;
 use skiff_test_support::needs::Need;
 use skiff_test_support::tools;
 
@@ -21,6 +22,8 @@ pub(super) struct Machine {
     pub(super) host: Host,
     pub(super) home: String,
     running: Vec<Child>,
+    /// The command of its service.
+    service: Option<String>,
 }
 
 impl Machine {
@@ -50,7 +53,17 @@ impl Machine {
             tools::kubectl().display(),
         ));
         host.set("PATH", format!("{dir}/bin:{}", std::env::var("PATH").unwrap_or_default()));
-        Machine { host, home: format!("{dir}/home"), running: Vec::new() }
+        Machine { host, home: format!("{dir}/home"), running: Vec::new(), service: None }
+    }
+
+    /// Installs a unit for a server with these flags. There is no systemd: [`follow`] starts and stops it.
+    pub(super) fn install(&mut self, flags: &str) {
+        let command = format!("skiff server {flags}");
+        let dir = self.host.dir.join("etc/systemd/system");
+        fs::create_dir_all(&dir).expect("a directory");
+        let unit = format!("[Service]\nWorkingDirectory={}\nExecStart={command}\n", self.home);
+        fs::write(dir.join("skiff.service"), unit).expect("a unit");
+        self.service = Some(command);
     }
 
     /// Types lines into a shell; its output goes to the terminal, a file.
@@ -115,10 +128,34 @@ impl Drop for Machine {
     }
 }
 
+/// The commands of docs/restore.md, by section.
+pub(super) struct RestorePage {
+    pub(super) same_machines: Vec<String>,
+    pub(super) new_machines: Vec<String>,
+    pub(super) database: Vec<String>,
+    pub(super) no_snapshot: Vec<String>,
+    pub(super) point_in_time: String,
+    pub(super) token_hash: String,
+}
+
+impl RestorePage {
+    pub(super) fn read() -> RestorePage {
+        let [steps @ .., no_snapshot, point_in_time, token_hash] = blocks::<12>("restore.md");
+        RestorePage {
+            same_machines: steps[..4].concat(),
+            new_machines: steps[4..6].concat(),
+            database: steps[6..].concat(),
+            no_snapshot,
+            point_in_time: point_in_time.join("\n"),
+            token_hash: token_hash.join("\n"),
+        }
+    }
+}
+
 /// Types each line on the machines that its comment names; returns the output of the last.
 pub(super) fn follow(machines: &mut [Machine], lines: &[String]) -> String {
     let mut output = String::new();
-    for line in lines {
+    for line in lines.iter().filter(|line| !line.trim().is_empty()) {
         let (command, comment) = line.split_once("  #").unwrap_or_else(|| panic!("where is {line:?} typed?"));
         let (command, (place, copy)) = (command.trim(), comment.split_once("; copy it to ./token").unzip());
         let named: Vec<usize> =
@@ -126,6 +163,11 @@ pub(super) fn follow(machines: &mut [Machine], lines: &[String]) -> String {
         assert!(!named.is_empty(), "where is {line:?} typed?");
         let ready = match command.split(' ').take(2).collect::<Vec<_>>()[..] {
             ["skiff", "server"] if !command.contains("--cluster-reset") => SERVER_READY,
+            ["systemctl", "stop"] => {
+                named.iter().for_each(|n| machines[*n].interrupt());
+                continue;
+            }
+            ["systemctl", "start"] => SERVER_READY,
             ["skiff", "kine"] => DATASTORE_READY,
             ["skiff", "agent"] => "the node has joined",
             _ => {
@@ -137,7 +179,10 @@ pub(super) fn follow(machines: &mut [Machine], lines: &[String]) -> String {
                 continue;
             }
         };
-        named.iter().for_each(|n| machines[*n].leave_running(command));
+        for n in &named {
+            let service = machines[*n].service.clone().filter(|_| command == "systemctl start skiff");
+            machines[*n].leave_running(service.as_deref().unwrap_or(command));
+        }
         named.iter().for_each(|n| machines[*n].logs(ready));
     }
     output

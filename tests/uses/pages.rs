@@ -12,7 +12,7 @@ use skiff_test_support::databases::{Disk, PostgresServer, give};
 use skiff_test_support::docs::blocks;
 
 use super::hosts::{Lab, eventually};
-use super::machine::{DATASTORE_READY, Machine, NAMES, SERVER_READY, follow};
+use super::machine::{DATASTORE_READY, Machine, NAMES, RestorePage, SERVER_READY, follow};
 
 #[test]
 fn three_servers_and_a_node() {
@@ -150,6 +150,19 @@ fn servers_and_kine_on_a_database() {
         let events = machines[1].run(&watch).expect("a watch");
         assert!(events.contains(r#""code":410"#), "{events}");
     }
+    // Only the service knows the endpoint and its password.
+    machines[0].run("skiff etcd-snapshot save && skiff kubectl delete configmap hello").expect("a mistake");
+    for machine in &mut machines[..2] {
+        machine.install("--datastore-endpoint postgres://skiff:secret@db/skiff");
+    }
+    let drill = "skiff etcd-snapshot drill --datastore-endpoint postgres://skiff@db/skiff";
+    let refusal = machines[0].run(drill).expect_err("the shell has the password of another account");
+    assert!(refusal.contains("password"), "{refusal}");
+    let drop_in = "cd /etc/systemd/system; mkdir skiff.service.d; \
+                   printf '[Service]\\nEnvironment=PGPASSWORD=secret' > skiff.service.d/password.conf";
+    machines[0].run(&format!("{drop_in}; unset PGPASSWORD; {drill}")).expect("the service's password");
+    follow(&mut machines, &RestorePage::read().database);
+    machines[1].run("skiff kubectl get configmap hello").expect("it is back");
     follow(&mut machines, &kine);
     machines[2].interrupt();
     assert_eq!(follow(&mut machines, &migration), "greeting\nhello\n");

@@ -8,6 +8,9 @@ use crate::pki::{Ca, Pki};
 use crate::records::Records;
 use crate::token::{Secrets, secrets};
 
+/// [`token_hash`](super::token_hash) in a shell.
+const HASH_COMMAND: &str = r"sed 's/^K10[0-9a-f]*::[^:]*://' FILE | tr -d '\r\n' | sha256sum | cut -c-12";
+
 /// The decrypted bootstrap data of a copy.
 pub struct Recovered {
     /// The CAs.
@@ -39,9 +42,12 @@ pub async fn recover(
             true => "its bootstrap data is encrypted with the cluster's token, and none was given",
             false => "its bootstrap data is encrypted with another token",
         };
+        let hashes: Vec<String> = found.iter().map(|(hash, _)| hash.escape_debug().to_string()).collect();
         return Err(BootstrapError::Refused(format!(
             "{what}: pass the token that the cluster had when the snapshot was taken, with --token or --token-file \
-             (see server/token on any of its servers)"
+             (see server/token on any of its servers, or your copy from before a rotation). That token has the hash {}; \
+             `{HASH_COMMAND}` prints the hash of a token file",
+            hashes.join(" or ")
         )));
     };
     let key = format!("{}.key", Ca::Server.path());

@@ -2,13 +2,29 @@
 
 use std::path::Path;
 
+use skiff_sql::db::{self, PoolOptions};
 use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Replacement;
 use skiff_store::scratch::Scratch;
 
+use super::error::Error;
 use super::{COPY, OLD_DATA_PREFIX, free_name};
 use crate::files;
 use crate::layout::Layout;
+
+/// Checks that the datastore is a database, and that its server accepts this account.
+pub(super) async fn check(datastore: &Endpoint) -> Result<(), Error> {
+    match datastore {
+        Endpoint::Etcd(_) => Err(Error::ExternalEtcd),
+        Endpoint::Sqlite(_) => Ok(()),
+        Endpoint::Postgres(_) | Endpoint::Mysql(_) => {
+            let options = PoolOptions { max_idle: 0, ..PoolOptions::default() };
+            let failed = |error| Error::Database { endpoint: datastore.to_string(), source: Box::new(error) };
+            db::connect(datastore, &options).await.map_err(failed)?.close().await;
+            Ok(())
+        }
+    }
+}
 
 /// Copies a member's data into new tables and swaps them in. Returns where the old tables are.
 ///

@@ -1,8 +1,8 @@
 //! `skiff etcd-snapshot drill`: verifies a snapshot by test-restoring it. K3s has no counterpart.
 //!
-//! The snapshot is restored into a scratch directory, where the caller starts a member. What that serves is
-//! compared with the snapshot, and with the running cluster if this server is part of one that has not
-//! compacted that revision. Nothing is left behind.
+//! The snapshot is restored into a scratch directory, and must pass the checks of a restore. The caller then starts
+//! a member there. What that serves is compared with the snapshot, and with the running cluster if that is in the
+//! snapshot's epoch and has not compacted its revision. Nothing is left behind.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,9 +18,13 @@ use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::scratch::Scratch;
 use skiff_store::{Read, ReadReply, Store, StoreExt};
 
-use super::{CreateMember, Restore, Source};
+use super::checks::{Candidate, check_directory};
+use super::error::Error;
+use super::report::reached;
+use super::{CreateMember, ResetOptions, ResetPolicy, Restore, Source};
 use crate::blocking;
 use crate::etcd::{etcdctl, remote};
+use crate::identity::ClusterIdentity;
 use crate::layout::Layout;
 use crate::pki::{Names, Pki};
 
@@ -47,6 +51,10 @@ pub struct Drill {
     started: Instant,
     source: Source,
     expected: StoreState,
+    /// The cluster and epoch of the snapshot, once it is checked.
+    origin: Option<ClusterIdentity>,
+    is_of_other_epoch: bool,
+    warnings: Vec<String>,
     _scratch: Scratch,
     _lock: DirLock,
 }
@@ -56,7 +64,7 @@ pub struct Drill {
 pub enum Comparison {
     /// Both have the same data at the snapshot's revision.
     Equal,
-    /// No cluster is running here, or it has compacted that revision.
+    /// No cluster is running here, it is in another epoch, or it has compacted that revision.
     Skipped,
 }
 
@@ -90,7 +98,34 @@ impl Drill {
             Ok((source, expected))
         })
         .await?;
-        Ok(Drill { layout: layout.clone(), started, source, expected, _scratch, _lock })
+        Ok(Drill {
+            layout: layout.clone(),
+            started,
+            source,
+            expected,
+            origin: None,
+            is_of_other_epoch: false,
+            warnings: Vec::new(),
+            _scratch,
+            _lock,
+        })
+    }
+
+    /// Runs the checks of a restore on this server, except that its servers are stopped. Call it before a member is
+    /// started.
+    ///
+    /// # Errors
+    /// What the restore would fail with.
+    pub async fn check(&mut self, options: &ResetOptions<'_>, policy: &ResetPolicy) -> Result<(), String> {
+        check_directory(&self.layout).map_err(Error::refusal)?;
+        let candidate = Candidate { layout: &self.layout, options, policy, source: &self.source };
+        let member = data_dir(&self.layout);
+        let checked = candidate.check(&member, &member.with_file_name("look")).await;
+        let checked = checked.map_err(|error| candidate.refusal(error))?;
+        let held = ClusterIdentity::held(&self.layout).ok().flatten();
+        self.is_of_other_epoch = held.is_some() && held != checked.origin;
+        (self.origin, self.warnings) = (checked.origin, checked.warnings);
+        Ok(())
     }
 
     /// Compares `member`, started from [`data_dir`], with the snapshot and with the running cluster.
@@ -106,6 +141,9 @@ impl Drill {
                 "{name}: the restored member serves {found:?}, but the snapshot contains {expected:?}"
             ));
         }
+        if self.is_of_other_epoch {
+            return Ok(Comparison::Skipped);
+        }
         compare(&self.layout, member, expected).await.map_err(|problem| format!("{name}: {problem}"))
     }
 
@@ -120,9 +158,14 @@ impl Drill {
             "hash": self.expected.hash,
             "cluster": match comparison {
                 Comparison::Equal => "equal",
+                Comparison::Skipped if self.is_of_other_epoch => "not compared: it is in another epoch",
                 Comparison::Skipped => "not compared: no cluster runs here, or it has compacted that revision",
             },
             "seconds": self.started.elapsed().as_secs_f64(),
+            "clusterID": self.origin.as_ref().map(|origin| &origin.id),
+            "epoch": self.origin.as_ref().map(|origin| origin.epoch),
+            "reached": reached(&self.source),
+            "warnings": self.warnings,
         })
     }
 }
@@ -199,9 +242,8 @@ async fn compare(layout: &Layout, member: &dyn Store, expected: StoreState) -> R
     match restored == live {
         true => Ok(Comparison::Equal),
         false => Err(format!(
-            "the running cluster has different data at that revision: {live:?}, restored: {restored:?}. This is \
-             expected after restoring an older snapshot; otherwise compare the members with `etcdctl endpoint hashkv \
-             --cluster`"
+            "the running cluster has different data at that revision: {live:?}, restored: {restored:?}. Compare \
+             the members with `etcdctl endpoint hashkv --cluster`"
         )),
     }
 }

@@ -46,7 +46,7 @@ impl fmt::Display for EncryptedObjects {
         write!(
             f,
             "WARNING: objects in the snapshot are encrypted with a key that is not restored: {} in all, the first is \
-             {}. The API server cannot read, list or delete them. For a snapshot of K3s, use `skiff takeover` \
+             {}. The API server cannot read or list them. For a snapshot of K3s, use `skiff takeover` \
              instead, which has its keys.",
             self.count, self.first
         )

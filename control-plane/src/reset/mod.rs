@@ -3,32 +3,34 @@
 //!
 //! 1. Check that the server is stopped and that this is not a repeat ([`prepare`], `flag`).
 //! 2. Build and audit the new data next to the old (`source`).
-//! 3. Check that the token decrypts its bootstrap data (`bootstrap_data`).
+//! 3. Check that a token decrypts it and that it is this cluster's (`checks`), and compare its [`settings`].
 //! 4. With an SQL datastore, fill new tables and swap them in atomically (`database`). Otherwise write a
 //!    journal file and apply it (`switch`); the next start or reset completes an interrupted switch. The
 //!    journal is the commit point.
 //! 5. Tell the user what to do next (`report`).
 //!
-//! The new cluster has its own ID, so members of the old one never mistake it for theirs;
+//! The cluster keeps its ID and starts a new epoch. Its etcd cluster has a new ID, so
+//! members of the old one never mistake it for theirs;
 //! [`crate::replacement`] is how they rejoin.
 //!
 //! - Never change existing data before the new data is complete.
 //! - Never delete the old data.
 
-mod bootstrap_data;
+mod checks;
 mod database;
 mod disk_space;
 pub mod drill;
 mod encrypted;
+mod error;
 mod flag;
 mod report;
 mod request;
 mod revision;
+pub mod settings;
 mod source;
 mod switch;
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -37,14 +39,16 @@ use skiff_raft::metadata::Metadata;
 use skiff_sql::endpoint::Endpoint;
 use skiff_token::Token;
 
+use self::checks::Candidate;
+use self::error::Error;
 use self::report::PreviousData;
 pub use self::report::ResetReport;
-pub use self::request::{Reset, Restore, Until};
+pub use self::request::{Reset, ResetPolicy, Restore, Until};
 pub use self::revision::bump_revision;
 pub use self::source::{NEWEST, SnapshotChain, Source, find_chain};
 use self::switch::Switch;
 use crate::layout::Layout;
-use crate::snapshots::{SnapshotStorage, repository_of};
+use crate::snapshots::{SnapshotStorage, repository_for};
 use crate::{blocking, files, token};
 
 /// The new data directory under `server/db`, until it is moved into place.
@@ -87,6 +91,7 @@ pub struct ResetOptions<'a> {
 pub struct PreparedReset<'a> {
     layout: &'a Layout,
     request: &'a Reset,
+    policy: ResetPolicy,
     _lock: DirLock,
 }
 
@@ -106,18 +111,17 @@ pub fn prepare<'a>(layout: &'a Layout, request: &'a Reset) -> Result<PreparedRes
     switch::finish(layout)?;
     flag::check(layout, request)?;
     clean(layout)?;
-    check_renamable(layout)?;
-    let staging = staging_dir(layout);
-    if staging.exists() {
-        return Err(format!(
-            "a reset needs the name {}: rename that directory. Nothing was changed",
-            staging.display()
-        ));
-    }
-    Ok(PreparedReset { layout, request, _lock })
+    checks::check_directory(layout).map_err(Error::refusal)?;
+    Ok(PreparedReset { layout, request, policy: ResetPolicy::default(), _lock })
 }
 
 impl PreparedReset<'_> {
+    /// Replaces the default policy.
+    #[must_use]
+    pub fn with_policy(self, policy: ResetPolicy) -> Self {
+        PreparedReset { policy, ..self }
+    }
+
     /// Resets the cluster. With an external datastore, `fill_database(member, target, scratch)` copies a
     /// member's data directory into a database.
     ///
@@ -130,7 +134,7 @@ impl PreparedReset<'_> {
         create_member: impl CreateMember,
         fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
     ) -> Result<ResetReport, String> {
-        let report = replace_data(self.layout, self.request, options, create_member, fill_database).await;
+        let report = replace_data(&self, options, create_member, fill_database).await;
         if !self.layout.reset_switch().exists() {
             // Best effort: the next start deletes the leftovers too.
             let _ = clean(self.layout);
@@ -152,16 +156,16 @@ pub fn before_start(layout: &Layout) -> Result<(), String> {
 }
 
 async fn replace_data(
-    layout: &Layout,
-    request: &Reset,
+    reset: &PreparedReset<'_>,
     options: &ResetOptions<'_>,
     create_member: impl CreateMember,
     fill_database: impl AsyncFnOnce(&Path, &Endpoint, &Path) -> Result<(), String>,
 ) -> Result<ResetReport, String> {
+    let PreparedReset { layout, request, ref policy, .. } = *reset;
     files::make_dir(&layout.db().join(STAGING_MARK))?;
     let mut source = match &request.restore {
         Some(restore) => {
-            let snapshots = repository_of(options.storage, &restore.path)?;
+            let snapshots = repository_for(options.storage, layout, &restore.path)?;
             Source::snapshot(&snapshots, &layout.db().join(FETCHED), restore).await?
         }
         None => Source::own(layout, &layout.db().join(FETCHED))?,
@@ -169,31 +173,33 @@ async fn replace_data(
     let (source, revision) =
         blocking(move || create_member(&mut source).map(|revision| (source, revision))).await?;
     let staging = layout.db().join(STAGING);
-    let opened = bootstrap_data::open(layout, options, request.restore.is_none(), &staging).await;
-    let recovered = opened.map_err(|problem| format!("{}: {problem}. Nothing was changed", source.name()))?;
+    let candidate = Candidate { layout, options, policy, source: &source };
+    let checked = candidate.check(&staging, &layout.db().join(INSPECTION_COPY)).await;
+    let checks::Checked { recovered, next, settings, warnings, .. } =
+        checked.map_err(|error| candidate.refusal(error))?;
+    let stopped = next.check_not_running(layout, recovered.as_ref().map(|recovered| &recovered.bundle)).await;
+    stopped.map_err(|problem| candidate.refusal(Error::Epoch(problem)))?;
     let old_token = match &recovered {
         Some(recovered) => keep_token(layout, &recovered.secrets.server)?,
         None => None,
     };
-    let (sealed, aside) = match options.datastore {
+    let (name, aside) = match options.datastore {
         Some(datastore) => {
             let old = database::replace(layout, datastore, &staging, fill_database).await?;
-            let switch = Switch::new(None, recovered, flag::text(request));
             clean(layout)?;
-            switch.commit(layout)?;
-            (switch.has_secrets(), PreviousData::Database(old))
+            (None, PreviousData::Database(old))
         }
         None => {
             write_identity(layout, &staging, options.member_name)?;
-            let aside = layout.etcd().exists().then(|| free_name(layout, OLD_DATA_PREFIX));
-            let switch = Switch::new(aside.clone(), recovered, flag::text(request));
-            switch.commit(layout)?;
-            (
-                switch.has_secrets(),
-                PreviousData::Directory(aside.map(|name| layout.db().join(name)), layout.etcd()),
-            )
+            let name = layout.etcd().exists().then(|| free_name(layout, OLD_DATA_PREFIX));
+            let path = name.as_ref().map(|name| layout.db().join(name));
+            (name, PreviousData::Directory(path, layout.etcd()))
         }
     };
+    let (sealed, cluster) = (recovered.is_some(), next.identity().clone());
+    let mut kept_settings = settings.clone().unwrap_or_default();
+    kept_settings.retain(|flag, _| !policy.settings.given.contains(flag));
+    Switch::new(name, recovered, flag::text(request)).with_cluster(next, settings).commit(layout)?;
     switch::finish(layout)?;
     Ok(ResetReport {
         source,
@@ -204,23 +210,10 @@ async fn replace_data(
         sealed,
         token: layout.token(),
         old_token,
+        cluster,
+        kept_settings,
+        warnings,
     })
-}
-
-/// Refuses a data directory that is a mount point or symlink.
-fn check_renamable(layout: &Layout) -> Result<(), String> {
-    let (etcd, db) = (layout.etcd(), layout.db());
-    if let (Ok(etcd_data), Ok(db_data)) = (fs::symlink_metadata(&etcd), fs::metadata(&db))
-        && (!etcd_data.is_dir() || etcd_data.dev() != db_data.dev())
-    {
-        return Err(format!(
-            "{etcd} is a mount point or a symlink and cannot be renamed: mount or link all of {db} instead. Nothing \
-             was changed",
-            etcd = etcd.display(),
-            db = db.display()
-        ));
-    }
-    Ok(())
 }
 
 /// Writes the new member's name and the ID of the cluster it replaces, which a snapshot may not know.

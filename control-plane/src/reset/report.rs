@@ -3,7 +3,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use chrono::{DateTime, SecondsFormat};
+
+use super::settings::{Flags, command_line};
 use super::source::Source;
+use crate::identity::ClusterIdentity;
 
 /// A completed reset; its `Display` is the report for the user.
 pub struct ResetReport {
@@ -19,6 +23,17 @@ pub struct ResetReport {
     pub(super) token: PathBuf,
     /// The copy of the token that was replaced, if one was.
     pub(super) old_token: Option<PathBuf>,
+    /// The cluster and the epoch that begins.
+    pub(super) cluster: ClusterIdentity,
+    /// The snapshot's settings that replace this server's defaults.
+    pub(super) kept_settings: Flags,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The time that restored data reaches, in RFC 3339, if its snapshots record it.
+pub(super) fn reached(source: &Source) -> Option<String> {
+    let Source::Snapshot(chain) = source else { return None };
+    Some(DateTime::from_timestamp_millis(chain.reached?)?.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
 /// Where the previous data is.
@@ -69,11 +84,33 @@ impl fmt::Display for ResetReport {
             )?;
         }
         self.next(f)?;
-        self.newer_state(f)
+        self.newer_state(f)?;
+        self.summary(f)
     }
 }
 
 impl ResetReport {
+    /// Says which cluster this is and how recent, and what the user may not expect.
+    fn summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\nCluster {}, epoch {}.", self.cluster.id, self.cluster.epoch)?;
+        match (reached(&self.source), &self.source) {
+            (Some(time), _) => writeln!(f, "The data is as of {time}.")?,
+            (None, Source::Snapshot(_)) => {
+                writeln!(f, "The snapshot does not record the time of this data.")?
+            }
+            (None, Source::Own { .. }) => {}
+        }
+        if !self.kept_settings.is_empty() {
+            writeln!(
+                f,
+                "This server keeps these settings of the snapshot unless you give others. The other servers need \
+                 them too:\n  {}",
+                command_line(&self.kept_settings)
+            )?;
+        }
+        self.warnings.iter().try_for_each(|warning| writeln!(f, "WARNING: {warning}"))
+    }
+
     /// Says where the CAs and token come from.
     fn origin(&self, f: &mut fmt::Formatter<'_>, k3s_records: usize) -> fmt::Result {
         if self.sealed {

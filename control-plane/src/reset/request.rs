@@ -1,5 +1,7 @@
 //! Cluster reset options.
 
+use super::settings::ServerSettings;
+
 /// A reset request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reset {
@@ -8,6 +10,20 @@ pub struct Reset {
     /// Raise the revision by this much, and mark everything before as compacted. 0 keeps revision and history;
     /// `None` asks for [`bump_revision`](super::bump_revision).
     pub bump: Option<i64>,
+}
+
+/// What a reset accepts, and what it makes of the data.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ResetPolicy {
+    /// Make a separate cluster, with a new ID.
+    pub new_id: bool,
+    /// The epoch of the server's cluster, if another cluster's snapshot may replace it.
+    pub accepted_epoch: Option<u64>,
+    /// The token is that of the server's configuration, and was not chosen for this snapshot.
+    pub token_may_be_outdated: bool,
+    /// The settings to compare with the snapshot's.
+    pub settings: ServerSettings,
 }
 
 /// A snapshot to restore.

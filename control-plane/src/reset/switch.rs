@@ -7,8 +7,10 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::STAGING;
+use super::settings::{self, Flags};
 use crate::bootstrap::{Bundle, Recovered};
 use crate::files;
+use crate::identity::NextEpoch;
 use crate::layout::Layout;
 use crate::pki::{Names, Pki};
 use crate::supervisor::write_files;
@@ -29,17 +31,21 @@ pub(super) struct Switch {
     shared: Option<(Bundle, Secrets)>,
     /// The contents of the reset flag.
     flag: String,
+    /// The epoch that begins. Earlier releases wrote none.
+    epoch: Option<NextEpoch>,
+    /// What replaces the settings that an earlier restore kept.
+    settings: Option<Flags>,
 }
 
 impl Switch {
     pub(super) fn new(aside: Option<String>, recovered: Option<Recovered>, flag: String) -> Switch {
         let shared = recovered.map(|recovered| (recovered.bundle, recovered.secrets));
-        Switch { version: VERSION, aside, shared, flag }
+        Switch { version: VERSION, aside, shared, flag, epoch: None, settings: None }
     }
 
-    /// Whether CAs and a token came with the data.
-    pub(super) fn has_secrets(&self) -> bool {
-        self.shared.is_some()
+    /// Adds the epoch and the settings to install.
+    pub(super) fn with_cluster(self, epoch: NextEpoch, settings: Option<Flags>) -> Switch {
+        Switch { epoch: Some(epoch), settings, ..self }
     }
 
     /// Writes the journal: the commit point of the reset.
@@ -52,8 +58,15 @@ impl Switch {
     }
 
     /// Each step is idempotent.
-    fn steps(&self) -> [Step; 4] {
-        [Switch::move_aside, Switch::move_in, Switch::install_secrets, Switch::write_flag]
+    fn steps(&self) -> [Step; 6] {
+        [
+            Switch::keep_settings,
+            Switch::move_aside,
+            Switch::move_in,
+            Switch::install_secrets,
+            Switch::install_epoch,
+            Switch::write_flag,
+        ]
     }
 
     fn move_aside(&self, layout: &Layout) -> Result<(), String> {
@@ -86,9 +99,23 @@ impl Switch {
         write_files(layout, &pki, secrets)
     }
 
+    fn install_epoch(&self, layout: &Layout) -> Result<(), String> {
+        self.epoch.as_ref().map_or(Ok(()), |epoch| epoch.install(layout))
+    }
+
+    fn keep_settings(&self, layout: &Layout) -> Result<(), String> {
+        let Some(flags) = &self.settings else { return Ok(()) };
+        settings::keep(layout, flags).map_err(|error| error.to_string())
+    }
+
     fn write_flag(&self, layout: &Layout) -> Result<(), String> {
         files::write(&layout.reset_flag(), self.flag.as_bytes())
     }
+}
+
+/// The settings in the journal of an interrupted reset. [`finish`] reports a journal that cannot be read.
+pub(super) fn pending_settings(layout: &Layout) -> Option<Flags> {
+    serde_json::from_slice::<Switch>(&files::read(&layout.reset_switch()).ok()??).ok()?.settings
 }
 
 /// Replays the journal; returns whether there was one.

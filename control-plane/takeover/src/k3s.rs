@@ -50,7 +50,7 @@ impl K3s {
     /// Reads the settings with K3s's precedence.
     pub fn read(options: &Options, commands: &Commands) -> Result<K3s, String> {
         let unit = options.k3s_unit.clone().map_or_else(installed_unit, |path| Ok(Some(path)))?;
-        let Unit { program, mut arguments, environment } =
+        let Unit { program, mut arguments, environment, .. } =
             unit.as_deref().map(Unit::read).transpose()?.unwrap_or_default();
         let from = options.from.as_deref().map(Path::new).filter(|path| path.is_dir());
         let is_agent = match arguments.iter().position(|word| word == "server" || word == "agent") {

@@ -28,7 +28,7 @@ pub mod remains;
 mod source;
 mod survey;
 mod target;
-mod unit;
+pub mod unit;
 
 use std::path::{Path, PathBuf};
 

@@ -1,50 +1,73 @@
-//! The command line and environment of K3s's systemd unit, as its install script and k3s-ansible write them.
+//! The command line and environment of a systemd unit or an OpenRC script, as the install scripts of K3s and Skiff
+//! and their Ansible roles write them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use skiff_flags::file;
 
+/// Loads a service as `openrc-run` does. Prints its directory, the length and the words of its command, and its
+/// environment, each followed by NUL.
+const LOAD_OPENRC: &str = r#"
+{ [ ! -e "$1" ] || . "$1"; . "$0"; } >/dev/null
+eval "set -- $command $command_args $command_args_foreground"
+printf '%s\000' "${directory:-/}" $# "$@"
+exec cat /proc/self/environ"#;
+
 /// What a unit starts.
 #[derive(Debug, Default)]
-pub(crate) struct Unit {
+#[non_exhaustive]
+pub struct Unit {
     /// The first word of `ExecStart`.
-    pub(crate) program: PathBuf,
+    pub program: PathBuf,
     /// The arguments after the program.
-    pub(crate) arguments: Vec<String>,
+    pub arguments: Vec<String>,
     /// From `Environment` and `EnvironmentFile`.
-    pub(crate) environment: BTreeMap<String, String>,
+    pub environment: BTreeMap<String, String>,
+    /// `WorkingDirectory`; empty for the default.
+    pub directory: PathBuf,
 }
 
 impl Unit {
-    /// Reads a unit, its drop-ins and its environment files.
+    /// Reads K3s's unit, with the drop-ins next to it.
     pub(crate) fn read(path: &Path) -> Result<Unit, String> {
-        let drop_ins = std::fs::read_dir(format!("{}.d", path.display())).into_iter().flatten().flatten();
-        let mut paths: Vec<PathBuf> = drop_ins.map(|entry| entry.path()).collect();
-        paths.retain(|path| path.extension().is_some_and(|extension| extension == "conf"));
-        paths.sort();
-        paths.insert(0, path.to_owned());
+        Unit::of_systemd(path, &[path.with_file_name("")])?.ok_or_else(|| {
+            format!("{} has no ExecStart; unmask it, or name another with --k3s-unit", path.display())
+        })
+    }
+
+    /// Reads a unit, its environment files, and its drop-ins in the unit directories `dirs`, of which the first
+    /// takes precedence. `None` if it starts nothing.
+    ///
+    /// # Errors
+    /// A file cannot be read; the message names it.
+    pub fn of_systemd(path: &Path, dirs: &[PathBuf]) -> Result<Option<Unit>, String> {
+        let drop_in_dir = format!("{}.d", path.file_name().unwrap_or_default().display());
+        let entries = dirs.iter().rev().flat_map(|dir| std::fs::read_dir(dir.join(&drop_in_dir))).flatten();
+        let mut drop_ins = BTreeMap::new();
+        drop_ins.extend(entries.flatten().map(|entry| (entry.file_name(), entry.path())));
+        drop_ins.retain(|_, path| path.extension().is_some_and(|end| end == "conf") && path.is_file());
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         let (mut unit, mut files) = (Unit::default(), Vec::new());
-        for path in &paths {
-            for (key, value) in assignments(path)? {
+        for path in std::iter::once(path.to_owned()).chain(drop_ins.into_values()) {
+            for (key, value) in assignments(&path)? {
+                let value = with_specifiers(&value, &name);
                 match key.as_str() {
-                    "ExecStart" => unit.arguments = words(&value.replace("%%", "%")),
+                    "ExecStart" => unit.arguments = words(&value),
+                    "WorkingDirectory" => unit.directory = value.trim_start_matches('-').into(),
                     "EnvironmentFile" if value.is_empty() => files.clear(),
                     "Environment" if value.is_empty() => unit.environment.clear(),
-                    "EnvironmentFile" => files.push(value.trim_start_matches('-').replace("%N", &name)),
-                    "Environment" => unit
-                        .environment
-                        .extend(words(&value.replace("%%", "%")).iter().filter_map(|word| pair(word))),
+                    "EnvironmentFile" => files.push(value.trim_start_matches('-').to_owned()),
+                    "Environment" => {
+                        unit.environment.extend(words(&value).iter().filter_map(|word| pair(word)))
+                    }
                     _ => {}
                 }
             }
         }
         if unit.arguments.is_empty() {
-            return Err(format!(
-                "{} has no ExecStart; unmask it, or name another with --k3s-unit",
-                path.display()
-            ));
+            return Ok(None);
         }
         for path in files.iter().map(Path::new).filter(|path| path.exists()) {
             let variables = assignments(path)?.into_iter();
@@ -52,7 +75,41 @@ impl Unit {
         }
         unit.program = unit.arguments[0].clone().into();
         unit.arguments = unit.arguments[1..].iter().flat_map(|word| unit.expand(word)).collect();
-        Ok(unit)
+        Ok(Some(unit))
+    }
+
+    /// Reads an OpenRC script and its file in `conf.d`. Both are shell code, so a shell loads them, and calls none
+    /// of their functions. `None` for another kind of script, or one without a command.
+    ///
+    /// # Errors
+    /// The script cannot be read or loaded.
+    pub fn of_openrc(path: &Path) -> Result<Option<Unit>, String> {
+        let failed = |problem: String| format!("{}: {problem}", path.display());
+        let script = file::read(&path.to_string_lossy()).map_err(failed)?;
+        if !script.lines().next().is_some_and(|line| line.starts_with("#!") && line.contains("openrc-run")) {
+            return Ok(None);
+        }
+        let name = path.file_name().unwrap_or_default();
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", LOAD_OPENRC]).arg(path).arg(path.with_file_name("../conf.d").join(name));
+        shell
+            .env_clear()
+            .env("PATH", "/bin:/sbin:/usr/bin:/usr/sbin")
+            .env("RC_SVCNAME", name)
+            .current_dir("/");
+        let output = shell.output().map_err(|error| failed(format!("failed to run /bin/sh: {error}")))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let mut fields = text.split_terminator('\0').map(str::to_owned);
+        let (directory, count) = (fields.next(), fields.next().and_then(|count| count.parse().ok()));
+        let Some((directory, count)) = directory.zip(count).filter(|_| output.status.success()) else {
+            // The shell's own message may quote a secret.
+            return Err(failed(format!("a shell failed to load it ({})", output.status)));
+        };
+        let mut command = fields.by_ref().take(count);
+        let Some(program) = command.next() else { return Ok(None) };
+        let arguments = command.collect();
+        let environment = fields.filter_map(|field| pair(&field)).collect();
+        Ok(Some(Unit { program: program.into(), arguments, environment, directory: directory.into() }))
     }
 
     /// `$NAME` is any number of words, `${NAME}` a part of one, and `$$` a dollar sign.
@@ -72,6 +129,28 @@ impl Unit {
         }
         vec![expanded + rest]
     }
+}
+
+/// Expands systemd's specifiers for the unit's name, the host's name and the system's directories.
+fn with_specifiers(text: &str, name: &str) -> String {
+    if !text.contains('%') {
+        return text.to_owned();
+    }
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let (host, full_name) = (host.trim(), format!("{name}.service"));
+    let specifiers = [
+        ("%N", name),
+        ("%p", name),
+        ("%n", &full_name),
+        ("%H", host),
+        ("%l", host.split('.').next().unwrap_or(host)),
+        ("%E", "/etc"),
+        ("%S", "/var/lib"),
+        ("%t", "/run"),
+    ];
+    let expand =
+        |part: &str| specifiers.iter().fold(part.to_owned(), |part, (from, to)| part.replace(from, to));
+    text.split("%%").map(expand).collect::<Vec<_>>().join("%")
 }
 
 /// The `KEY=VALUE` lines of a file; a backslash at the end continues a line.

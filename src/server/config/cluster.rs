@@ -26,7 +26,7 @@ pub(super) const CRITICAL: &[&str] = &[
 pub(super) const CRITICAL_LISTS: &[&str] = &["cluster-cidr", "service-cidr", "cluster-dns", "disable"];
 
 /// The packaged components. Any other name in `--disable` is that of a manifest on this server.
-const PACKAGED: [&str; 6] =
+pub(super) const PACKAGED: [&str; 6] =
     ["coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes"];
 
 /// The CIDRs that nodes get their pod CIDRs from, excluding the Service CIDRs.

@@ -39,6 +39,16 @@ pub(super) fn dead_member_timeout(settings: &Settings) -> Result<Option<Duration
     }
 }
 
+/// `--accept-datastore`.
+pub(super) fn accepted_epoch(settings: &Settings) -> Result<Option<u64>, String> {
+    match settings.text("accept-datastore") {
+        "" => Ok(None),
+        text => text.parse().map(Some).map_err(|_| {
+            format!("--accept-datastore: invalid epoch {text:?}; expected the number that the refusal prints")
+        }),
+    }
+}
+
 /// Names the flags that the selected datastore does not use. As in K3s, the endpoint wins.
 fn warn_of_unused(settings: &Settings, warnings: &mut Vec<String>) {
     let is_external = !settings.text("datastore-endpoint").is_empty();

@@ -5,6 +5,7 @@ mod cluster;
 mod datastore;
 mod kubeconfig;
 mod network;
+mod recorded;
 mod values;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,6 +19,8 @@ use skiff_control_plane::join::critical;
 use skiff_control_plane::kubeconfig::{CopyOptions, KubeconfigOptions};
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::node_address;
+use skiff_control_plane::reset::ResetPolicy;
+use skiff_control_plane::reset::settings::ServerSettings;
 use skiff_control_plane::snapshots::{Settings as Snapshots, TimeZone};
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::token::{self, password_of};
@@ -90,6 +93,8 @@ pub(super) struct Config {
     pub(super) server: Option<ServerUrl>,
     /// An external datastore.
     pub(super) datastore: Option<Datastore>,
+    /// The epoch that another datastore may replace.
+    pub(super) accept_datastore: Option<u64>,
     /// The connections to a database.
     pub(super) pool: PoolOptions,
     /// Stop when the database has lost commits, instead of continuing without them.
@@ -130,6 +135,10 @@ pub(super) struct Config {
     pub(super) metrics: bool,
     /// Reset the cluster and exit.
     pub(super) reset: Option<Reset>,
+    /// What that reset accepts.
+    pub(super) reset_policy: ResetPolicy,
+    /// The settings that snapshots record.
+    pub(super) recorded: ServerSettings,
     /// Logs.
     pub(super) log: LogOptions,
     /// `--kube-apiserver-arg`.
@@ -180,6 +189,7 @@ impl Config {
             _ if !settings.text("datastore-endpoint").is_empty() => None,
             text => Some(ServerUrl::parse(text).map_err(|problem| format!("--server: {problem}"))?),
         };
+        let settings = &recorded::with_restored(settings, &layout)?;
         let settings = &network::with_derived_defaults(settings, &layout, server.as_ref())?;
         let token = token(settings)?;
         if server.is_some() && token.is_none() && !layout.token().exists() {
@@ -232,6 +242,7 @@ impl Config {
             encrypts_secrets: settings.bool("secrets-encryption"),
             certificate_lifetime: certificate_lifetime(settings)?,
             datastore,
+            accept_datastore: datastore::accepted_epoch(settings)?,
             pool: kine::pool(settings)?,
             stop_on_lost_commits: settings.bool("datastore-stop-on-lost-commits"),
             role: match (settings.bool("disable-etcd"), settings.bool("disable-apiserver")) {
@@ -254,6 +265,8 @@ impl Config {
             expose_metrics: settings.bool("etcd-expose-metrics"),
             metrics: settings.bool("supervisor-metrics"),
             reset: reset::from_settings(settings)?,
+            reset_policy: reset_policy(settings)?,
+            recorded: recorded::of_server(settings)?,
             log: LogOptions::for_server(
                 settings.bool("debug") || settings.int("v") >= 4,
                 settings.text("log"),
@@ -280,6 +293,14 @@ fn token(settings: &Settings) -> Result<Option<Token>, String> {
         ),
         _ => Ok(token),
     }
+}
+
+fn reset_policy(settings: &Settings) -> Result<ResetPolicy, String> {
+    let mut policy = ResetPolicy::default();
+    policy.new_id = settings.bool("cluster-reset-new-id");
+    policy.accepted_epoch = datastore::accepted_epoch(settings)?;
+    policy.settings = recorded::of_server(settings)?;
+    Ok(policy)
 }
 
 fn learner_timeout(settings: &Settings) -> Result<Duration, String> {

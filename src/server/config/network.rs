@@ -55,13 +55,9 @@ pub(super) fn with_derived_defaults(
     if is_ipv6 {
         IPV6_DEFAULTS.into_iter().for_each(|(flag, cidr)| settings.derive_default(flag, cidr.to_owned()));
     }
-    let dns: Vec<String> = service_cidrs(&settings)?
-        .iter()
-        .filter_map(ServiceCidr::dns)
-        .map(|address| address.to_string())
-        .collect();
+    let dns = default_dns(&settings)?;
     if !dns.is_empty() {
-        settings.derive_default("cluster-dns", dns.join(","));
+        settings.derive_default("cluster-dns", dns);
     }
     let node = addresses(&settings, "node-ip")?;
     let mut own = own.iter().map(|(_, address)| address).chain(&node).chain(&external);
@@ -70,6 +66,17 @@ pub(super) fn with_derived_defaults(
         settings.derive_default("bind-address", "::".to_owned());
     }
     Ok(settings)
+}
+
+/// The default of `--cluster-dns` for the Service CIDRs.
+pub(super) fn default_dns(settings: &Settings) -> Result<String, String> {
+    let cidrs = service_cidrs(settings)?;
+    Ok(cidrs
+        .iter()
+        .filter_map(ServiceCidr::dns)
+        .map(|address| address.to_string())
+        .collect::<Vec<_>>()
+        .join(","))
 }
 
 /// The addresses that must be of the primary family, with their flags.

@@ -27,6 +27,8 @@ fn the_defaults_are_k3ss() {
 fn what_cannot_be_is_refused_and_secrets_are_not_shown() {
     for (wrong, part) in [
         (vec!["--cluster-reset-restore-path=x"], "needs --cluster-reset"),
+        (vec!["--cluster-reset-new-id"], "needs --cluster-reset"),
+        (vec!["--accept-datastore=yes"], "invalid epoch"),
         (vec!["--bump-revision=5"], "needs --cluster-reset"),
         (vec!["--cluster-reset", "--to-revision=5"], "--cluster-reset-restore-path"),
         (vec!["--cluster-reset", "--bump-revision=-5"], "must not be negative"),
