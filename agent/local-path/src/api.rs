@@ -80,6 +80,34 @@ pub enum Operation {
         /// Changes nothing, and answers `Recoverable` if there is something to undo.
         dry_run: bool,
     },
+    /// Lists the kept directories. Those without a cluster become this one's. The request names no volume.
+    ListKept {
+        /// The UID of the Namespace kube-system.
+        cluster: String,
+    },
+    /// Allows the node to delete kept directories that are due. The request names no volume.
+    ConfirmDeleted {
+        /// Those that the cluster does not have.
+        volumes: Vec<String>,
+        /// The time of the `ListedKept` after which that was checked.
+        at: u64,
+    },
+}
+
+/// The kept directory of a deleted volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeptEntry {
+    /// The name of the PersistentVolume.
+    pub volume: String,
+    /// The path in the PersistentVolume.
+    pub path: PathBuf,
+    /// Where the data is now.
+    pub directory: PathBuf,
+    /// Whether its time is up.
+    pub expired: bool,
+    /// Whether another cluster has deleted the volume.
+    pub foreign: bool,
 }
 
 /// A volume that a node has a record of.
@@ -122,6 +150,13 @@ pub enum Response {
     Exists(bool),
     /// The directory is kept, and `Undelete` would bring it back.
     Recoverable,
+    /// The result of `ListKept`.
+    ListedKept {
+        /// The directories.
+        entries: Vec<KeptEntry>,
+        /// The node's Unix time in seconds.
+        at: u64,
+    },
 }
 
 /// Why a path cannot be used.

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::api::{self, Response};
+use crate::api::{self, KeptEntry, Response};
 use crate::directory::{self, Directory};
 use crate::error::Error;
 use crate::records::{Kept, Record, State};
@@ -46,7 +46,8 @@ impl Volumes {
     /// False if the disk is too full even for that. The caller holds the layout lock.
     pub(crate) fn keep(&self, volume: &str, record: &Record, seconds: u64) -> Result<bool, Error> {
         let since = now();
-        let kept = Kept { path: record.path.clone(), since, until: since.saturating_add(seconds) };
+        let kept =
+            Kept { path: record.path.clone(), since, until: since.saturating_add(seconds), cluster: None };
         let moved = renamed(record, OsStr::new(&kept_name(volume)), Some(kept));
         let steps = || -> Result<(), Error> {
             // An adopted volume has no record yet.
@@ -71,6 +72,32 @@ impl Volumes {
             }
             Err(error) => Err(error),
         }
+    }
+
+    pub(crate) fn list_kept(&self, cluster: &str) -> Result<Response, Error> {
+        let (at, mut entries) = (now(), Vec::new());
+        for (volume, record) in self.records.others("")? {
+            let Some(kept) = record.kept.filter(Kept::is_intact) else { continue };
+            if kept.cluster.is_none()
+                && let Err(error) = self.set_cluster(&volume, cluster)
+            {
+                tracing::debug!(volume, %error, "failed to record the cluster of a kept directory; retrying");
+            }
+            let foreign = kept.cluster.is_some_and(|owner| owner != cluster);
+            if !foreign || inspect::exists(&record.path).unwrap_or(true) {
+                let expired = kept.until <= at;
+                entries.push(KeptEntry { volume, path: kept.path, directory: record.path, expired, foreign });
+            }
+        }
+        Ok(Response::ListedKept { entries, at })
+    }
+
+    fn set_cluster(&self, volume: &str, cluster: &str) -> Result<(), Error> {
+        let _busy = self.mark_busy(volume)?;
+        let Some(mut record) = self.records.get(volume)? else { return Ok(()) };
+        let Some(kept) = &mut record.kept else { return Ok(()) };
+        kept.cluster = Some(cluster.to_owned());
+        self.records.put(volume, &record)
     }
 
     /// Moves a renamed directory back to where its ordinary record has it.
@@ -112,6 +139,7 @@ impl Volumes {
         if dry_run {
             return Ok(Response::Recoverable);
         }
+        self.confirmed.lock().remove(volume);
         self.records.put(volume, &restored)?;
         self.recover(volume, &restored)?;
         tracing::info!(volume, path = %path.display(), "restored the directory of a deleted local-path volume");

@@ -18,7 +18,7 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -46,6 +46,8 @@ pub struct Volumes {
     slots: Arc<Semaphore>,
     /// False spares a sweep the reading of all records.
     may_have_kept: AtomicBool,
+    /// By kept volume: the Unix time at which a server last found it deleted. A restart forgets it.
+    confirmed: Mutex<HashMap<String, u64>>,
     /// Held by a sweep, so that a hung filesystem blocks only one thread.
     sweeping: Arc<tokio::sync::Mutex<()>>,
 }
@@ -68,6 +70,7 @@ impl Volumes {
             busy: Mutex::default(),
             slots: Arc::new(Semaphore::new(MAX_OPERATIONS)),
             may_have_kept: AtomicBool::new(true),
+            confirmed: Mutex::default(),
             sweeping: Arc::default(),
         })
     }
@@ -92,8 +95,14 @@ impl Volumes {
             uid.len() == UID_LENGTH && uid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
         };
         // These share the empty name, so that a hung filesystem blocks only one of them.
-        let is_inspection =
-            volume.is_empty() && matches!(operation, Operation::List | Operation::Exists { .. });
+        let is_inspection = volume.is_empty()
+            && matches!(
+                operation,
+                Operation::List
+                    | Operation::Exists { .. }
+                    | Operation::ListKept { .. }
+                    | Operation::ConfirmDeleted { .. }
+            );
         if !is_inspection && !volume.strip_prefix("pvc-").is_some_and(is_uid) {
             return Err(Error::VolumeName(volume.clone()));
         }
@@ -105,6 +114,8 @@ impl Volumes {
             Operation::Delete { path, adopt } => self.delete(volume, path, *adopt, 0),
             Operation::Keep { path, adopt, seconds } => self.delete(volume, path, *adopt, *seconds),
             Operation::Undelete { path, dry_run } => self.undelete(volume, path, *dry_run),
+            Operation::ListKept { cluster } => self.list_kept(cluster),
+            Operation::ConfirmDeleted { volumes, at } => self.confirm_deleted(volumes, *at),
             Operation::List => self.list(),
             Operation::Exists { path } => inspect::exists(&api::clean_base(path)?).map(Response::Exists),
         }

@@ -50,6 +50,9 @@ pub(crate) struct Kept {
     pub(crate) since: u64,
     /// Zero once the deletion of its content has begun.
     pub(crate) until: u64,
+    /// The cluster that has deleted the volume, once a server has named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<String>,
 }
 
 impl Kept {

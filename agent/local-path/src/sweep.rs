@@ -1,17 +1,24 @@
 //! Deletes kept directories when their time is up or their filesystem runs low. Upstream has no counterpart.
+//!
+//! A restore may have brought a volume back, which the node cannot see. So it deletes a directory only while a server
+//! confirms that the volume is still deleted.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::api::Response;
 use crate::directory::{self, Directory};
 use crate::error::{Context, Error};
 use crate::records::Kept;
 use crate::{Volumes, keep, mounts};
 
 const INTERVAL: Duration = Duration::from_secs(10);
+/// For how many seconds a confirmation is valid.
+const CONFIRMATION_SECONDS: u64 = 15;
 
 /// From the bytes and inodes of a filesystem, how many of each must be free for a directory to be kept there.
 pub(crate) type MinFree = dyn Fn(u64, u64) -> (u64, u64) + Send + Sync;
@@ -54,6 +61,14 @@ impl Sweeper {
 }
 
 impl Volumes {
+    pub(crate) fn confirm_deleted(&self, volumes: &[String], at: u64) -> Result<Response, Error> {
+        let named: HashSet<&String> = volumes.iter().collect();
+        let mut records = self.records.others("")?;
+        records.retain(|(volume, record)| record.kept.is_some() && named.contains(volume));
+        self.confirmed.lock().extend(records.into_iter().map(|(volume, _)| (volume, at)));
+        Ok(Response::Done)
+    }
+
     pub(crate) fn sweep(&self, now: u64, min_free: &MinFree) {
         self.may_have_kept.store(false, Ordering::SeqCst);
         let records = self.records.others("").unwrap_or_else(|error| {
@@ -79,7 +94,13 @@ impl Volumes {
         let Some(record) = self.records.get(volume)? else { return Ok(()) };
         let mut record = record.relocated()?;
         let Some(kept) = record.kept.clone() else { return Ok(()) };
-        let (directory, is_expired) = (Directory::open(&record.real_path)?, kept.until <= now);
+        let confirmed = self.confirmed.lock().get(volume).copied();
+        let is_expired = match confirmed.filter(|at| now.abs_diff(*at) <= CONFIRMATION_SECONDS) {
+            _ if !kept.is_intact() => true,
+            Some(at) => kept.until <= at,
+            None => return Ok(()),
+        };
+        let directory = Directory::open(&record.real_path)?;
         let is_due = is_expired || directory.is_some() && is_low(&record.real_path, min_free)?;
         if !is_due {
             return Ok(());
@@ -100,6 +121,7 @@ impl Volumes {
         directory::remove_tree(&record.real_path)?;
         let _layout = self.layout.lock();
         self.forget(volume, &record)?;
+        self.confirmed.lock().remove(volume);
         if is_expired {
             tracing::info!(volume, "deleted the kept directory of a local-path volume");
         } else {

@@ -296,6 +296,11 @@ impl Node {
         self.run(volume, Operation::Undelete { path: self.path("base").join(directory), dry_run })
     }
 
+    fn confirm(&self, at: u64) {
+        let volumes = vec![A.to_owned(), B.to_owned()];
+        assert_eq!(self.run("", Operation::ConfirmDeleted { volumes, at }), Response::Done);
+    }
+
     fn change_kept(&self, volume: &str, change: fn(&mut records::Kept)) {
         let mut record = self.volumes.records.get(volume).unwrap().unwrap();
         change(record.kept.as_mut().unwrap());
@@ -321,6 +326,7 @@ fn a_kept_directory_frees_its_path_and_returns_once_that_is_free_again() {
     for _ in 0..2 {
         assert_eq!(node.undelete(A, "ns/a", false), Response::Exists(true));
     }
+    node.confirm(u64::MAX);
     node.volumes.sweep(u64::MAX, &|_, _| (u64::MAX, 0));
     assert!(node.path("base/ns/a/file").exists());
     assert_eq!(node.delete(A, "ns/a"), Response::Done);
@@ -334,11 +340,13 @@ fn kept_directories_go_when_they_expire_and_oldest_first_when_the_disk_is_low() 
     node.add_kept(B, "ns/b");
     node.change_kept(B, |kept| kept.since -= 600);
     let older = node.path(&format!("base/ns/.deleted-{B}"));
+    node.confirm(keep::now());
     node.volumes.sweep(keep::now(), &|_, _| (0, 0));
     assert!(older.exists());
     node.volumes.sweep(keep::now(), &move |_, _| (if older.exists() { u64::MAX } else { 0 }, 0));
     assert_eq!(node.undelete(B, "ns/b", false), Response::Exists(false));
     assert_eq!(node.undelete(A, "ns/a", true), Response::Recoverable);
+    node.confirm(keep::now() + 3600);
     node.volumes.sweep(keep::now() + 3600, &|_, _| (0, 0));
     assert!(node.is_clean());
 }
@@ -371,4 +379,19 @@ fn a_volume_of_k3s_is_kept_too_and_replaces_no_data() {
     fs::remove_file(node.path(&format!("base/{name}/newer"))).unwrap();
     assert_eq!(node.undelete(A, &name, false), Response::Exists(true));
     assert!(node.path(&format!("base/{name}/file")).exists());
+}
+
+#[test]
+fn nothing_is_deleted_without_a_recent_confirmation() {
+    let node = Node::new();
+    node.add_kept(A, "a");
+    node.change_kept(A, |kept| kept.until = 1000);
+    node.volumes.sweep(2000, &|_, _| (u64::MAX, 0));
+    node.confirm(999);
+    node.volumes.sweep(1001, &|_, _| (0, 0));
+    node.volumes.sweep(2000, &|_, _| (u64::MAX, 0));
+    assert_eq!(node.undelete(A, "a", true), Response::Recoverable);
+    node.confirm(2000);
+    node.volumes.sweep(2001, &|_, _| (0, 0));
+    assert!(node.is_clean());
 }

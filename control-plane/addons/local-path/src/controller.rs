@@ -3,7 +3,7 @@
 //! Workers wait for nodes, which may hang until a deadline. So there are many more of them than in other
 //! controllers, behind a queue of their own. Upstream: `ProvisionController.Run`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +71,8 @@ pub(crate) struct Provisioner {
     config_maps: Lister<ConfigMap>,
     /// `--local-storage-keep-deleted`.
     pub(crate) keep_deleted: Mutex<Duration>,
+    /// The nodes that may have kept directories.
+    pub(crate) keeping: Mutex<HashSet<String>>,
 }
 
 impl Provisioner {
@@ -87,6 +89,7 @@ impl Provisioner {
             nodes: Lister::new(&client)?,
             config_maps: Lister::new(&client)?,
             keep_deleted: Mutex::default(),
+            keeping: Mutex::default(),
             client,
         })
     }

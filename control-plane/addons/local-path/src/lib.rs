@@ -12,6 +12,7 @@ mod default_class;
 mod error;
 mod external;
 mod keep;
+mod kept;
 mod monitor;
 mod nodes;
 mod objects;
@@ -94,13 +95,23 @@ impl LocalPath {
         .boxed()
     }
 
-    /// Reports volumes without a directory and directories without a volume, until `stop`.
-    pub fn monitor(&self, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+    /// Reports volumes without a directory and directories without a volume, until `stop`. It includes
+    /// [`LocalPath::monitor_kept`].
+    pub fn monitor(&self, stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+        self.run_monitor(true, stop)
+    }
+
+    /// Moves kept directories back whose volumes have returned, and lets the others expire, until `stop`.
+    pub fn monitor_kept(&self, stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+        self.run_monitor(false, stop)
+    }
+
+    fn run_monitor(&self, reports: bool, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
         let provisioner = self.provisioner.clone();
         async move {
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => {}
-                () = provisioner.monitor() => {}
+                () = provisioner.monitor(reports) => {}
             }
         }
         .boxed()

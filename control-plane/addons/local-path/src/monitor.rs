@@ -1,5 +1,5 @@
 //! Reports volumes without a directory, and directories without a volume, as a restore leaves them. It deletes and
-//! creates neither.
+//! creates neither. It also drives [`crate::kept`].
 //!
 //! Every server runs it, without the Lease: it writes only when a Node's condition changes. Upstream's provisioner has
 //! no counterpart; CSI has `external-health-monitor`.
@@ -17,11 +17,11 @@ use skiff_kube::recovery::recover;
 use skiff_kube::{Backoff, Object, ObjectKey, conditions};
 use skiff_local_path::api::{Entry, Operation, Response};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::controller::Provisioner;
 use crate::error::Failure;
-use crate::nodes::unexpected;
+use crate::nodes::{is_ready, unexpected};
 use crate::objects::{self, VOLUME_NODE};
 
 /// The types of the conditions, which are also the reasons of the events, and what their messages say.
@@ -44,20 +44,22 @@ const MAX_CONCURRENT: usize = 16;
 const MAX_NAMED: usize = 10;
 
 /// A volume or directory without its counterpart.
-struct Finding {
-    text: String,
+pub(crate) struct Finding {
+    pub(crate) text: String,
     /// What gets the event.
-    subjects: Vec<ObjectReference>,
+    pub(crate) subjects: Vec<ObjectReference>,
 }
 
 /// Those of [`MISSING`] and of [`ORPHANED`].
-type Findings = [Vec<Finding>; 2];
+pub(crate) type Findings = [Vec<Finding>; 2];
 
 /// A local or hostPath volume, with its path.
 type PathVolume = (PathBuf, PersistentVolume);
 
 /// What the monitors of all nodes share.
-struct Shared {
+pub(crate) struct Shared {
+    /// False if local-path is disabled, and only kept directories are left to handle.
+    reports: bool,
     slots: Semaphore,
     /// Decoded once for the nodes that are checked at about the same time.
     volumes: Mutex<Option<(Instant, Arc<[PathVolume]>)>>,
@@ -65,8 +67,8 @@ struct Shared {
 
 impl Provisioner {
     /// Runs until it is dropped.
-    pub(crate) async fn monitor(&self) {
-        let shared = &Shared { slots: Semaphore::new(MAX_CONCURRENT), volumes: Mutex::default() };
+    pub(crate) async fn monitor(&self, reports: bool) {
+        let shared = &Shared { reports, slots: Semaphore::new(MAX_CONCURRENT), volumes: Mutex::default() };
         let (mut known, mut monitors) = (HashSet::<ObjectKey>::new(), FuturesUnordered::new());
         loop {
             for node in self.nodes.all() {
@@ -77,6 +79,7 @@ impl Provisioner {
             tokio::select! {
                 Some(gone) = monitors.next() => {
                     known.remove(&gone);
+                    self.keeping.lock().remove(&gone.name);
                 }
                 () = sleep(TICK) => *shared.volumes.lock() = None,
             }
@@ -101,14 +104,32 @@ impl Provisioner {
                     backoff.jittered()
                 }
             };
-            sleep(delay).await;
+            self.sync_kept_until(&key, shared, Instant::now() + delay).await;
         }
         key
+    }
+
+    /// Between two checks, only a node that may have kept directories gets requests.
+    async fn sync_kept_until(&self, key: &ObjectKey, shared: &Shared, deadline: Instant) {
+        while Instant::now() + TICK < deadline {
+            sleep(TICK).await;
+            let is_keeping = self.keeping.lock().contains(&key.name);
+            let node = if is_keeping { self.nodes.get_decoded(key).ok().flatten() } else { None };
+            if let Some(node) = node.filter(is_ready)
+                && let Err(error) = self.sync_kept(&node, shared).await
+            {
+                tracing::debug!(node = key.name, %error, "failed to check kept local-path directories; retrying");
+            }
+        }
+        sleep_until(deadline).await;
     }
 
     /// Returns when to check again.
     async fn check_node(&self, key: &ObjectKey, shared: &Shared) -> Result<Duration, Failure> {
         let Some(node) = self.nodes.get_decoded(key)? else { return Ok(TICK) };
+        if !shared.reports {
+            return self.sync_kept(&node, shared).await.map(|_| INTERVAL);
+        }
         let mut findings = self.find(&node, shared).await?;
         if findings.iter().any(|found| !found.is_empty()) {
             sleep(TICK).await;
@@ -121,7 +142,7 @@ impl Provisioner {
         Ok(if findings.iter().all(Vec::is_empty) { INTERVAL } else { RECHECK_INTERVAL })
     }
 
-    async fn path_volumes(&self, shared: &Shared) -> Result<Arc<[PathVolume]>, Failure> {
+    pub(crate) async fn path_volumes(&self, shared: &Shared) -> Result<Arc<[PathVolume]>, Failure> {
         let recent = shared.volumes.lock().clone().filter(|(read, _)| read.elapsed() < TICK / 2);
         if let Some((_, volumes)) = recent {
             return Ok(volumes);
@@ -135,6 +156,7 @@ impl Provisioner {
     }
 
     async fn find(&self, node: &Node, shared: &Shared) -> Result<Findings, Failure> {
+        let kept = self.sync_kept(node, shared).await?;
         let entries = match self.send(node, "", Operation::List).await? {
             Response::Listed(entries) => entries,
             response => return Err(unexpected(node, &response)),
@@ -146,7 +168,8 @@ impl Provisioner {
         let volumes: Vec<&PathVolume> = all.iter().filter(|(_, volume)| is_here(volume)).collect();
         let mut findings =
             [self.missing(node, &entries, &volumes).await?, self.orphaned(node, &entries, &volumes).await?];
-        for found in &mut findings {
+        for (found, kept) in findings.iter_mut().zip(kept) {
+            found.extend(kept);
             found.sort_by(|a, b| a.text.cmp(&b.text));
         }
         Ok(findings)

@@ -54,7 +54,7 @@ impl Provisioner {
         if !is_ready(node) {
             return Err(Failure::NodeNotReady(name()));
         }
-        let is_keep = matches!(operation, Operation::Keep { .. });
+        let is_keep = matches!(operation, Operation::Keep { .. } | Operation::ListKept { .. });
         let body = serde_json::to_vec(&Request { volume: volume.to_owned(), operation });
         let body = body.map_err(skiff_kube::Error::from)?;
         let request = skiff_kube::Request {

@@ -110,7 +110,13 @@ impl Provisioner {
             0 => Operation::Delete { path: path.to_owned(), adopt },
             seconds => Operation::Keep { path: path.to_owned(), adopt, seconds },
         };
-        match self.send(&node, volume.name(), operation).await? {
+        let response = self.send(&node, volume.name(), operation).await?;
+        if time.as_secs() > 0 {
+            self.keeping.lock().insert(node.name().to_owned());
+            // The monitor repeats it.
+            _ = self.list_kept(&node).await;
+        }
+        match response {
             Response::Done => Ok(None),
             Response::Kept(reason) => Ok(Some(format!("not deleted on node {}: {reason}", node.name()))),
             response => Err(unexpected(&node, &response)),

@@ -12,7 +12,7 @@ use skiff_kube::cache::WatchCache;
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::metadata::MetadataWatch;
 use skiff_kube::{ByteStream, Client, Error, KubeletClient, Loopback, LoopbackServer, Request, Written};
-use skiff_local_path::Volumes;
+use skiff_local_path::{Sweeper, Volumes};
 use skiff_local_path_provisioner::LocalPath;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -155,6 +155,17 @@ impl Fixture {
 
     pub(super) async fn disable(&mut self) {
         self.kill().await.run_disabled(self.stop.subscribe()).await;
+    }
+
+    /// Starts the monitor, as the start of a server does.
+    pub(super) fn monitor(&self) {
+        let local_path = LocalPath::new(self.peers.clone(), self.peers.clone(), "b").unwrap();
+        tokio::spawn(local_path.monitor(self.stop.subscribe()));
+    }
+
+    /// Sweeps the node as if its disk were full.
+    pub(super) async fn sweep(&self) {
+        Sweeper::new(self.peers.volumes.clone(), |_, _| (u64::MAX, 0)).sweep().await;
     }
 
     /// Stops the provisioner after this many more steps.

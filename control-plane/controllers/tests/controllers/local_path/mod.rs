@@ -3,6 +3,7 @@
 
 mod harness;
 mod interruptions;
+mod kept;
 
 use std::fs;
 
