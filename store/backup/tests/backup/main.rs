@@ -4,6 +4,8 @@
 mod bucket;
 mod folder;
 mod listing;
+mod mock;
+mod providers;
 mod relay;
 mod support;
 mod trouble;

@@ -3,20 +3,17 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use futures::StreamExt;
-use object_store::aws::{AmazonS3, AwsAuthorizer};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
 
+use super::client::with_causes;
 use super::listing::{Object, Objects, Page, Query, Upload, Uploads};
 use crate::{Error, Result};
 
-/// The initial retry delay; it doubles on each attempt.
-const FIRST_WAIT: Duration = Duration::from_millis(100);
-const LONGEST_WAIT: Duration = Duration::from_secs(15);
+/// How often a page is requested whose body breaks off.
+const MAX_ATTEMPTS: usize = 10;
 /// Size limit of a listing page: 1000 keys of 1024 bytes, plus markup.
 const PAGE: usize = 8 << 20;
 const MAX_PAGES: usize = 10_000;
@@ -26,21 +23,13 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b
 /// Lists a bucket.
 pub(super) struct Api {
     pub(super) http: HttpClient,
-    pub(super) s3: AmazonS3,
     /// URL of the bucket.
     pub(super) url: String,
-    pub(super) region: String,
     pub(super) timeout: Duration,
 }
 
-/// Why a request failed, and whether it is retryable.
-struct Failed {
-    why: String,
-    passing: bool,
-}
-
 impl Api {
-    /// The objects directly under a prefix, which ends with a slash or is empty.
+    /// The objects whose keys start with a prefix, and have no slash after it.
     pub(super) async fn objects(&self, prefix: &str) -> Result<Vec<Object>> {
         self.list::<Objects>(&[("list-type", "2"), ("prefix", prefix), ("delimiter", "/")]).await
     }
@@ -70,57 +59,40 @@ impl Api {
     }
 
     async fn ask<T: DeserializeOwned>(&self, query: &[(&str, &str)]) -> Result<T> {
-        let failed = |why: String| Error::place(&self.url, why);
-        let deadline = Instant::now() + self.timeout;
-        let mut wait = FIRST_WAIT;
-        loop {
-            let late = || Failed { why: format!("no response within {:?}", self.timeout), passing: false };
-            let asked = tokio::time::timeout_at(deadline, self.ask_once(query)).await;
-            match asked.unwrap_or_else(|_| Err(late())) {
-                Ok(body) => {
-                    return quick_xml::de::from_reader(body.reader())
-                        .map_err(|error| failed(format!("invalid object listing: {error}")));
+        let body = tokio::time::timeout(self.timeout, self.page(query)).await;
+        let body = body.map_err(|_| self.failed(format_args!("no response within {:?}", self.timeout)))??;
+        quick_xml::de::from_reader(&body[..])
+            .map_err(|error| self.failed(format_args!("invalid object listing: {error}")))
+    }
+
+    async fn page(&self, query: &[(&str, &str)]) -> Result<Vec<u8>> {
+        let pairs: Vec<_> = query
+            .iter()
+            .map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)))
+            .collect();
+        let url = reqwest::Url::parse(&format!("{}/?{}", self.url, pairs.join("&")));
+        let url = url.map_err(|error| self.failed(error))?;
+        let mut request = HttpRequest::new(HttpRequestBody::empty());
+        *request.uri_mut() = url.as_str().parse::<http::Uri>().map_err(|error| self.failed(error))?;
+        let mut attempts = 0;
+        'request: loop {
+            attempts += 1;
+            let response =
+                self.http.execute(request.clone()).await.map_err(|error| self.failed(with_causes(&error)))?;
+            let (mut pieces, mut body) = (response.into_body().bytes_stream(), Vec::new());
+            while let Some(piece) = pieces.next().await {
+                match piece {
+                    Ok(piece) if body.len() + piece.len() <= PAGE => body.extend_from_slice(&piece),
+                    Ok(_) => return Err(self.failed("the object listing is too large")),
+                    Err(_) if attempts < MAX_ATTEMPTS => continue 'request,
+                    Err(error) => return Err(self.failed(error)),
                 }
-                Err(Failed { why, passing }) if !passing || Instant::now() + wait >= deadline => {
-                    return Err(failed(why));
-                }
-                Err(_) => tokio::time::sleep(wait).await,
             }
-            wait = (wait * 2).min(LONGEST_WAIT);
+            return Ok(body);
         }
     }
 
-    async fn ask_once(&self, query: &[(&str, &str)]) -> Result<Bytes, Failed> {
-        let lasting = |why: String| Failed { why, passing: false };
-        let pairs =
-            query.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
-        let url = reqwest::Url::parse(&format!("{}/?{}", self.url, pairs.collect::<Vec<_>>().join("&")));
-        let url = url.map_err(|error| lasting(error.to_string()))?;
-        let mut request = HttpRequest::new(HttpRequestBody::empty());
-        *request.uri_mut() =
-            url.as_str().parse().map_err(|error: http::uri::InvalidUri| lasting(error.to_string()))?;
-        let credential =
-            self.s3.credentials().get_credential().await.map_err(|error| lasting(error.to_string()))?;
-        let signed = AwsAuthorizer::new(&credential, "s3", &self.region).try_authorize(&mut request, None);
-        signed.map_err(|error| lasting(error.to_string()))?;
-        let passing = |why: String| Failed { why, passing: true };
-        let response = self.http.execute(request).await.map_err(|error| passing(error.to_string()))?;
-        let status = response.status();
-        let mut pieces = response.into_body().bytes_stream();
-        let mut body = Vec::new();
-        while let Some(piece) = pieces.next().await {
-            body.extend_from_slice(&piece.map_err(|error| passing(error.to_string()))?);
-            if body.len() > PAGE {
-                return Err(lasting("the object listing is too large".to_owned()));
-            }
-        }
-        if status.is_success() {
-            return Ok(body.into());
-        }
-        let why = format!("{status}: {}", String::from_utf8_lossy(&body));
-        Err(Failed {
-            why,
-            passing: status.is_server_error() || status == http::StatusCode::TOO_MANY_REQUESTS,
-        })
+    fn failed(&self, why: impl std::fmt::Display) -> Error {
+        Error::place(&self.url, why)
     }
 }

@@ -3,22 +3,25 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::StreamExt;
 use object_store::ClientOptions;
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
-use reqwest::{NoProxy, Proxy, Url};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
+    HttpService,
+};
+use reqwest::{Proxy, Url};
 
+use super::refusal::Refusal;
 use super::{BucketConfig, tls};
 use crate::{Error, Result};
 
 /// The connect timeout.
 const CONNECT: Duration = Duration::from_secs(10);
-/// The cloud instance metadata range: never proxied.
-const METADATA: &str = "169.254.0.0/16";
-/// Maximum bytes read of an error response.
-const SAID: usize = 64 << 10;
+/// Maximum bytes read of an error, of credentials, or of the response to a POST.
+const MAX_SHORT_BODY: usize = 64 << 10;
 
 /// Builds a bucket's client.
-pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
+pub(super) fn client(config: &BucketConfig) -> Result<reqwest::Client> {
     // It follows no redirect: the signature would not be valid for another host.
     let mut builder = skiff_tls::https::external(tls::config(config)?)
         .http1_only()
@@ -27,12 +30,9 @@ pub(super) fn client(config: &BucketConfig) -> Result<HttpClient> {
     builder = match config.proxy.as_str() {
         "" => skiff_tls::proxy::from_environment(builder),
         "none" => builder.no_proxy(),
-        url => builder.proxy(proxy(url)?.no_proxy(NoProxy::from_string(METADATA))),
+        url => builder.proxy(proxy(url)?),
     };
-    let client = builder
-        .build()
-        .map_err(|error| Error::place("failed to create the S3 client", error.without_url()))?;
-    Ok(HttpClient::new(Client(client)))
+    builder.build().map_err(|error| Error::place("failed to create the S3 client", error.without_url()))
 }
 
 fn proxy(url: &str) -> Result<Proxy> {
@@ -45,7 +45,7 @@ fn proxy(url: &str) -> Result<Proxy> {
     Proxy::all(url).map_err(|_| refused())
 }
 
-/// Gives the S3 library our single client.
+/// Gives the S3 library our client.
 #[derive(Debug)]
 pub(super) struct Connector(pub(super) HttpClient);
 
@@ -55,66 +55,51 @@ impl HttpConnector for Connector {
     }
 }
 
+/// The client that requests a role's credentials.
 #[derive(Debug)]
-struct Client(reqwest::Client);
+pub(super) struct RoleClient(pub(super) reqwest::Client);
 
 #[async_trait]
-impl HttpService for Client {
+impl HttpService for RoleClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let answered = self.0.call(request).await;
-        let response = answered.map_err(|error| HttpError::new(error.kind(), Why(with_causes(&error))))?;
-        let status = response.status();
-        if !status.is_client_error() && !status.is_server_error() {
+        let response = send(&self.0, request).await.map_err(|(kind, why)| HttpError::new(kind, why))?;
+        if response.status().is_success() {
             return Ok(response);
         }
-        let (parts, body) = response.into_parts();
-        let mut pieces = body.bytes_stream();
-        let mut said = Vec::new();
-        while let Some(Ok(piece)) = futures::StreamExt::next(&mut pieces).await {
-            said.extend_from_slice(&piece);
-            if said.len() > SAID {
-                break;
-            }
-        }
-        Ok(HttpResponse::from_parts(parts, what_it_said(&String::from_utf8_lossy(&said)).into()))
+        let (head, body) = response.into_parts();
+        let body = short_body(body).await;
+        let reason = Refusal::new(&head, &body, &[]).to_string();
+        Ok(HttpResponse::from_parts(head, reason.into()))
     }
+}
+
+/// Sends a request once.
+pub(super) async fn send(
+    client: &reqwest::Client,
+    request: HttpRequest,
+) -> Result<HttpResponse, (HttpErrorKind, Why)> {
+    client.call(request).await.map_err(|error| (error.kind(), Why(with_causes(&error))))
+}
+
+/// What arrives of a body, up to about [`MAX_SHORT_BODY`] bytes.
+pub(super) async fn short_body(body: HttpResponseBody) -> Vec<u8> {
+    let (mut pieces, mut read) = (body.bytes_stream(), Vec::new());
+    while read.len() < MAX_SHORT_BODY
+        && let Some(Ok(piece)) = pieces.next().await
+    {
+        read.extend_from_slice(&piece);
+    }
+    read
 }
 
 /// A transport error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Why(String);
+pub(super) struct Why(pub(super) String);
 
 /// An error with its chain of causes: for a rejected certificate, the outermost says only that the
 /// request was not sent.
-fn with_causes(error: &dyn std::error::Error) -> String {
+pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-}
-
-/// The code and message of an S3 error. The rest repeats the request, session tokens
-/// included, and would end up in logs.
-fn what_it_said(body: &str) -> String {
-    let element = |name: &str| {
-        let (_, from) = body.split_once(&format!("<{name}>"))?;
-        let (text, _) = from.split_once(&format!("</{name}>"))?;
-        Some(text)
-    };
-    match (element("Code"), element("Message")) {
-        (Some(code), Some(message)) => format!("{code}: {message}"),
-        (code, message) => code.or(message).unwrap_or_default().to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_error_does_not_repeat_the_request() {
-        let body = "<?xml version=\"1.0\"?><Error><Code>SignatureDoesNotMatch</Code><Message>No.</Message>\
-                    <CanonicalRequest>x-amz-security-token:secret</CanonicalRequest></Error>";
-        assert_eq!(what_it_said(body), "SignatureDoesNotMatch: No.");
-        assert_eq!(what_it_said("x-amz-security-token:secret"), "");
-    }
 }

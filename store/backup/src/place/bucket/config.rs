@@ -110,6 +110,25 @@ pub(super) struct Urls {
     pub(super) in_host: bool,
 }
 
+pub(super) fn invalid(error: impl fmt::Display) -> Error {
+    Error::Refused(format!("invalid S3 configuration: {error}"))
+}
+
+/// The domain of the partition that an Amazon region is in.
+pub(super) fn amazon_domain(region: &str) -> &'static str {
+    let partitions = [("cn-", "amazonaws.com.cn"), ("us-iso-", "c2s.ic.gov"), ("us-isob-", "sc2s.sgov.gov")];
+    partitions
+        .into_iter()
+        .find(|(prefix, _)| region.starts_with(prefix))
+        .map_or("amazonaws.com", |(_, domain)| domain)
+}
+
+/// Only the dual-stack name has IPv6 addresses. Upstream: `getS3Endpoint` of minio-go.
+fn amazon_endpoint(region: &str) -> String {
+    let service = if region.starts_with("us-iso") { "s3" } else { "s3.dualstack" };
+    format!("{service}.{region}.{}", amazon_domain(region))
+}
+
 impl BucketConfig {
     pub(super) fn urls(&self) -> Result<Urls> {
         let refused = |what: String| Err(Error::Refused(what));
@@ -121,7 +140,7 @@ impl BucketConfig {
             return refused(format!("invalid bucket name {:?}", self.bucket));
         }
         let endpoint = match self.endpoint.as_str() {
-            "" | AMAZON if !self.region.is_empty() => format!("s3.{}.amazonaws.com", self.region),
+            "" | AMAZON if !self.region.is_empty() => amazon_endpoint(&self.region),
             "" => AMAZON.to_owned(),
             endpoint => endpoint.trim_end_matches('/').to_owned(),
         };
@@ -145,5 +164,23 @@ impl BucketConfig {
             let endpoint = format!("{scheme}://{endpoint}");
             Urls { bucket: format!("{endpoint}/{}", self.bucket), endpoint, in_host }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_endpoint_follows_the_region() {
+        for (endpoint, region, expected) in [
+            (AMAZON, "eu-west-1", "https://b.s3.dualstack.eu-west-1.amazonaws.com"),
+            (AMAZON, "cn-north-1", "https://b.s3.dualstack.cn-north-1.amazonaws.com.cn"),
+            ("s3.eu-west-1.amazonaws.com", "eu-west-1", "https://b.s3.eu-west-1.amazonaws.com"),
+        ] {
+            let [endpoint, region, bucket] = [endpoint, region, "b"].map(str::to_owned);
+            let config = BucketConfig { endpoint, region, bucket, ..BucketConfig::default() };
+            assert_eq!(config.urls().unwrap().bucket, expected);
+        }
     }
 }

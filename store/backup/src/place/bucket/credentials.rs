@@ -8,8 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
+use object_store::client::HttpClient;
+use object_store::{CredentialProvider, RetryConfig, StaticCredentialProvider};
+
+use super::client::{Connector, RoleClient, client};
+use super::config::{BucketConfig, amazon_domain, invalid};
+use super::container::Container;
 
 /// Variables that hold keys or name a role.
 const VARIABLES: [&str; 9] = [
@@ -32,14 +37,70 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// A builder with the environment's keys or role. It does not set the bucket's location.
-pub(super) fn of_environment() -> AmazonS3Builder {
-    VARIABLES.iter().fold(AmazonS3Builder::new(), |builder, name| {
+/// The credentials for a bucket, whose client is `http`. Sends no request.
+pub(super) fn provider(
+    config: &BucketConfig,
+    http: &reqwest::Client,
+) -> crate::Result<AwsCredentialProvider> {
+    match (config.access_key.is_empty(), config.secret_key.is_empty()) {
+        (true, true) => {
+            let role = of_environment(config, http, variable)?;
+            let Some(profile) = Profile::choose(variable, std::env::home_dir()) else { return Ok(role) };
+            Ok(Arc::new(Chain::new(profile, role)))
+        }
+        (false, false) => Ok(Arc::new(StaticCredentialProvider::new(AwsCredential {
+            key_id: config.access_key.clone(),
+            secret_key: config.secret_key.clone(),
+            token: Some(config.session_token.clone()).filter(|token| !token.is_empty()),
+        }))),
+        _ => Err(invalid("the access key and the secret key must be set together")),
+    }
+}
+
+/// The environment's keys or role.
+fn of_environment(
+    config: &BucketConfig,
+    http: &reqwest::Client,
+    variable: impl Fn(&str) -> Option<String>,
+) -> crate::Result<AwsCredentialProvider> {
+    let is_set = |name: &str| variable(name).is_some();
+    let is_web_identity = is_set("AWS_WEB_IDENTITY_TOKEN_FILE") && is_set("AWS_ROLE_ARN");
+    let is_local_role = !is_set("AWS_ACCESS_KEY_ID") && !is_web_identity;
+    // A proxy would see the credentials of this machine or container, or return those of its own.
+    let http = match is_local_role {
+        true => client(&BucketConfig { proxy: "none".to_owned(), ..config.clone() })?,
+        false => http.clone(),
+    };
+    if is_local_role
+        && !is_set("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
+        && !is_set("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+        && let Some(url) = variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+    {
+        return Ok(Arc::new(Container::new(http, url, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"))));
+    }
+    let mut builder = VARIABLES.iter().fold(AmazonS3Builder::new(), |builder, name| {
         match (variable(name), name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>()) {
             (Some(value), Ok(key)) => builder.with_config(key, value),
             _ => builder,
         }
-    })
+    });
+    if let Some(endpoint) = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        let url = reqwest::Url::parse(&endpoint)
+            .ok()
+            .filter(|url| url.has_host() && url.as_str().parse::<http::Uri>().is_ok());
+        let url = url.ok_or_else(|| invalid("AWS_EC2_METADATA_SERVICE_ENDPOINT is not a URL"))?;
+        builder = builder.with_metadata_endpoint(url.as_str().trim_end_matches('/'));
+    }
+    if !config.session_token.is_empty() {
+        builder = builder.with_token(&config.session_token);
+    }
+    let sts = format!("https://sts.{}.{}", config.region, amazon_domain(&config.region));
+    let builder = builder
+        .with_bucket_name(&config.bucket)
+        .with_config(AmazonS3ConfigKey::StsEndpoint, sts)
+        .with_retry(RetryConfig { retry_timeout: config.timeout, ..RetryConfig::default() })
+        .with_http_connector(Connector(HttpClient::new(RoleClient(http))));
+    Ok(builder.build().map_err(invalid)?.credentials().clone())
 }
 
 /// Why a profile gives no keys. Never quotes the file: it holds secrets.
@@ -59,7 +120,7 @@ enum ProfileError {
 
 /// A profile of the shared credentials file.
 #[derive(Debug, Clone)]
-pub(super) struct Profile {
+struct Profile {
     file: PathBuf,
     name: String,
     /// A variable has named the file or the profile.
@@ -68,10 +129,6 @@ pub(super) struct Profile {
 
 impl Profile {
     /// The profile to use; none if the environment has keys, which take precedence.
-    pub(super) fn of_environment() -> Option<Profile> {
-        Profile::choose(variable, std::env::home_dir())
-    }
-
     fn choose(variable: impl Fn(&str) -> Option<String>, home: Option<PathBuf>) -> Option<Profile> {
         if variable("AWS_ACCESS_KEY_ID").is_some() {
             return None;
@@ -139,14 +196,14 @@ fn unquoted(value: &str) -> &str {
 
 /// A profile's keys, or else the role's. The file is read for each request, so rotated keys apply at once.
 #[derive(Debug)]
-pub(super) struct Chain {
+struct Chain {
     profile: Profile,
     role: AwsCredentialProvider,
     has_warned: AtomicBool,
 }
 
 impl Chain {
-    pub(super) fn new(profile: Profile, role: AwsCredentialProvider) -> Self {
+    fn new(profile: Profile, role: AwsCredentialProvider) -> Self {
         Self { profile, role, has_warned: AtomicBool::new(false) }
     }
 }

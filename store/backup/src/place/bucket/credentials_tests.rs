@@ -81,3 +81,53 @@ async fn an_error_names_the_cause_and_no_secret() {
         assert!(error.contains(cause) && error.contains("\"p\"") && !error.contains("hunter2"), "{error}");
     }
 }
+
+/// Serves a role on loopback, as a container's agent and a metadata service do. Returns its URL and its requests.
+async fn serve_role() -> (String, Arc<std::sync::Mutex<Vec<String>>>) {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let requests = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = requests.clone();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap().into());
+            }
+            let keys = r#"{"AccessKeyId":"id","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
+            let body = if head.contains("/role ") { keys } else { "role" };
+            seen.lock().unwrap().push(head);
+            stream
+                .write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").as_bytes())
+                .await
+                .unwrap();
+        }
+    });
+    (url, requests)
+}
+
+#[tokio::test]
+async fn roles_need_no_token_file_and_bypass_the_proxy() {
+    let (proxy, proxied) = serve_role().await;
+    let config = BucketConfig { bucket: "b".to_owned(), proxy, ..BucketConfig::default() };
+    for (in_container, count, first) in
+        [(true, 1, "authorization: Basic abc"), (false, 3, "PUT /latest/api/token")]
+    {
+        let (url, requests) = serve_role().await;
+        let variable = |name: &str| match name {
+            // Always set, so that no fallback leaves the mock.
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT" => Some(url.clone()),
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI" if in_container => Some(format!("{url}/role")),
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN" => Some("Basic abc".to_owned()),
+            _ => None,
+        };
+        let role = of_environment(&config, &client(&config).unwrap(), variable).unwrap();
+        for _ in 0..2 {
+            assert_eq!(role.get_credential().await.unwrap().key_id, "id");
+        }
+        let requests = requests.lock().unwrap();
+        assert!(requests.len() == count && requests[0].contains(first), "{requests:?}");
+    }
+    assert!(proxied.lock().unwrap().is_empty());
+}

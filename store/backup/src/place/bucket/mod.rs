@@ -3,34 +3,42 @@
 //! As in K3s, files are stored in the configured folder, with their metadata in `.metadata` below
 //! it. Uploads are multipart, with equal parts that are retried individually. A file appears only
 //! once complete. The next writer aborts uploads left by an interrupted process.
+//!
+//! A deletion names no version: the old versions of a bucket are its owner's guard against a stolen key.
 
 mod api;
 mod client;
 mod config;
+mod container;
 mod credentials;
 mod listing;
+mod refusal;
 mod tls;
+mod transport;
 mod upload;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpClient;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::sync::Mutex;
 
 pub use config::{BucketConfig, Lookup};
 
-use super::{Backend, Told, check_name, sort, taken};
-use crate::{ByteStream, Error, Info, Result, sidecar};
+use super::{Backend, Told, check_name, infos, sort, taken};
+use crate::{ByteStream, Entry, Error, Info, Origin, Result, sidecar};
 use api::Api;
-use credentials::{Chain, Profile};
+use config::invalid;
+use listing::Object;
+use refusal::Refusal;
+use transport::Transport;
 
 /// Concurrent requests per listing.
 const AT_ONCE: usize = 32;
@@ -42,6 +50,9 @@ const READS: usize = 4;
 /// Size limit of a metadata sidecar.
 const MOST_KNOWN: u64 = 16 << 20;
 
+/// A file's metadata: `None` if it is missing or invalid, and an error if it is denied or archived.
+type Sidecar = Result<Option<Entry>, Refusal>;
+
 /// A folder in a bucket.
 pub struct Bucket {
     s3: AmazonS3,
@@ -51,7 +62,7 @@ pub struct Bucket {
     folder: Path,
     timeout: Duration,
     /// Cached metadata, with the ETag of the sidecar it came from.
-    known: Mutex<HashMap<String, (String, Option<Info>)>>,
+    known: Mutex<HashMap<String, (String, Sidecar)>>,
 }
 
 impl fmt::Debug for Bucket {
@@ -70,47 +81,28 @@ impl Bucket {
     /// [`Error::Refused`] if a setting is invalid.
     pub fn new(config: BucketConfig) -> Result<Self> {
         let urls = config.urls()?;
-        let refused = |error: &dyn fmt::Display| Error::Refused(format!("invalid S3 configuration: {error}"));
-        let folder = Path::parse(config.folder.trim_matches('/')).map_err(|error| refused(&error))?;
+        let folder = Path::parse(config.folder.trim_matches('/')).map_err(invalid)?;
         let http = client::client(&config)?;
-        let retry = RetryConfig { retry_timeout: config.timeout, ..RetryConfig::default() };
-        let profile = config.access_key.is_empty().then(Profile::of_environment).flatten();
-        let builder = match (config.access_key.is_empty(), config.secret_key.is_empty()) {
-            (true, true) => credentials::of_environment(),
-            (false, false) => AmazonS3Builder::new()
-                .with_access_key_id(config.access_key)
-                .with_secret_access_key(config.secret_key),
-            _ => {
-                return Err(refused(&"the access key and the secret key must be set together"));
-            }
-        };
-        let mut builder = builder
+        let credentials = credentials::provider(&config, &http)?;
+        let (region, timeout) = (config.region.clone(), config.timeout);
+        let http = HttpClient::new(Transport { http, credentials: credentials.clone(), region, timeout });
+        let builder = AmazonS3Builder::new()
             .with_bucket_name(&config.bucket)
             .with_region(&config.region)
             .with_endpoint(&urls.endpoint)
             .with_virtual_hosted_style_request(urls.in_host)
             .with_allow_http(config.insecure)
-            .with_retry(retry)
+            .with_credentials(credentials)
+            // The transport signs and retries. The library only resumes a download that breaks off.
+            .with_skip_signature(true)
+            .with_retry(RetryConfig { retry_timeout: timeout, ..RetryConfig::default() })
             // Not every service supports bulk delete.
             .with_disable_bulk_delete(true)
             .with_http_connector(client::Connector(http.clone()));
-        if !config.session_token.is_empty() {
-            builder = builder.with_token(config.session_token);
-        }
-        if let Some(profile) = profile {
-            let role = builder.clone().build().map_err(|error| refused(&error))?.credentials().clone();
-            builder = builder.with_credentials(Arc::new(Chain::new(profile, role)));
-        }
-        let s3 = builder.build().map_err(|error| refused(&error))?;
+        let s3 = builder.build().map_err(invalid)?;
         let within = if folder.as_ref().is_empty() { String::new() } else { format!("{folder}/") };
         Ok(Self {
-            api: Api {
-                http,
-                s3: s3.clone(),
-                url: urls.bucket,
-                region: config.region,
-                timeout: config.timeout,
-            },
+            api: Api { http, url: urls.bucket, timeout },
             s3,
             shown: format!("s3://{}/{within}", config.bucket),
             folder,
@@ -130,42 +122,54 @@ impl Bucket {
     /// Awaits a response within the timeout.
     async fn within<T>(&self, answer: impl Future<Output = object_store::Result<T>>) -> Result<T, Fault> {
         let answer = tokio::time::timeout(self.timeout, answer).await;
-        answer.map_err(|_| Fault::Late(self.timeout))?.map_err(Fault::Said)
+        answer.map_err(|_| Fault::Late(self.timeout))?.map_err(Fault::from)
     }
 
-    fn failed(&self, fault: Fault) -> Error {
-        Error::place(&self.shown, fault)
+    fn failed(&self, verb: &str, path: &Path, fault: Fault) -> Error {
+        Error::place(&self.shown, format_args!("failed to {verb} {path}: {fault}"))
     }
 
-    async fn head(&self, name: &str) -> Result<Option<ObjectMeta>> {
-        match self.within(self.s3.head(&self.path(name))).await {
-            Ok(found) => Ok(Some(found)),
-            Err(Fault::Said(object_store::Error::NotFound { .. })) => Ok(None),
-            Err(fault) => Err(self.failed(fault)),
+    /// Falls back to a listing, for a key that may not read.
+    async fn head(&self, name: &str) -> Result<Option<Object>> {
+        let path = self.path(name);
+        match self.within(self.s3.head(&path)).await {
+            Ok(ObjectMeta { size, last_modified, e_tag, .. }) => {
+                Ok(Some(Object { key: path.into(), size, last_modified, e_tag: e_tag.unwrap_or_default() }))
+            }
+            Err(fault) if fault.is_not_found() => Ok(None),
+            Err(fault) if fault.is_permanent() => {
+                let key = String::from(path);
+                Ok(self.api.objects(&key).await?.into_iter().find(|object| object.key == key))
+            }
+            Err(fault) => Err(self.failed("look up", &path, fault)),
         }
     }
 
-    /// A file's sidecar metadata; `None` if it is missing or invalid.
-    async fn beside(&self, name: &str) -> Result<Option<Info>> {
+    async fn beside(&self, name: &str) -> Result<Sidecar> {
+        let path = self.sidecar(name);
         let read = async {
-            let found = self.s3.get(&self.sidecar(name)).await?;
+            let found = self.s3.get(&path).await?;
             let size = found.meta.size;
             if size > MOST_KNOWN { Ok(Bytes::new()) } else { found.bytes().await }
         };
         match self.within(read).await {
-            Ok(text) => Ok(sidecar::decode(&text)),
-            Err(Fault::Said(object_store::Error::NotFound { .. })) => Ok(None),
-            Err(fault) => Err(self.failed(fault)),
+            Ok(text) => Ok(Ok(sidecar::decode(&text))),
+            Err(fault) if fault.is_not_found() => Ok(Ok(None)),
+            Err(Fault::Refused(refusal)) if !refusal.is_transient() => Ok(Err(refusal)),
+            Err(fault) => Err(self.failed("read", &path, fault)),
         }
     }
 
-    fn info(&self, name: &str, size: u64, changed: i64, known: Option<Info>) -> Info {
-        let known = known.unwrap_or_else(|| Info { size, ..Info::of_name(name, changed) });
-        Info { name: name.to_owned(), location: self.location(name), ..known }
+    fn info(&self, name: &str, size: u64, changed: i64, sidecar: Sidecar) -> Entry {
+        let unreadable = sidecar.as_ref().err().map(ToString::to_string);
+        let known =
+            sidecar.ok().flatten().unwrap_or_else(|| Info { size, ..Info::of_name(name, changed) }.into());
+        let info = Info { name: name.to_owned(), location: self.location(name), ..known.info };
+        Entry { info, unreadable: unreadable.or(known.unreadable), ..known }
     }
 
     /// Sidecar metadata by file name. Unchanged sidecars are served from the cache.
-    async fn all_beside(&self) -> Result<HashMap<String, (String, Option<Info>)>> {
+    async fn all_beside(&self) -> Result<HashMap<String, (String, Sidecar)>> {
         let prefix = format!("{}/", self.folder.clone().join(sidecar::FOLDER));
         let listed = self.api.objects(&prefix).await?;
         let mut known = self.known.lock().await;
@@ -174,8 +178,8 @@ impl Bucket {
             let before = known.remove(&name).filter(|(tag, _)| *tag == object.e_tag && !tag.is_empty());
             Some(async move {
                 let info = match before {
-                    Some((_, info)) => info,
-                    None => self.beside(&name).await?,
+                    Some((_, Ok(info))) => Ok(info),
+                    _ => self.beside(&name).await?,
                 };
                 Ok::<_, Error>((name, (object.e_tag, info)))
             })
@@ -199,7 +203,26 @@ enum Fault {
     #[error("no response within {0:?}")]
     Late(Duration),
     #[error(transparent)]
-    Said(object_store::Error),
+    Refused(Refusal),
+    #[error(transparent)]
+    Other(object_store::Error),
+}
+
+impl From<object_store::Error> for Fault {
+    fn from(error: object_store::Error) -> Fault {
+        let refusal = Refusal::behind(&error).cloned();
+        refusal.map_or(Fault::Other(error), Fault::Refused)
+    }
+}
+
+impl Fault {
+    fn is_not_found(&self) -> bool {
+        matches!(self, Fault::Refused(refusal) if refusal.status == http::StatusCode::NOT_FOUND)
+    }
+
+    fn is_permanent(&self) -> bool {
+        matches!(self, Fault::Refused(refusal) if !refusal.is_transient())
+    }
 }
 
 #[async_trait]
@@ -209,6 +232,10 @@ impl Backend for Bucket {
     }
 
     async fn list(&self) -> Result<Vec<Info>> {
+        self.entries().await.map(infos)
+    }
+
+    async fn entries(&self) -> Result<Vec<Entry>> {
         let prefix =
             if self.folder.as_ref().is_empty() { String::new() } else { format!("{}/", self.folder) };
         let objects = self.api.objects(&prefix).await?;
@@ -219,7 +246,7 @@ impl Backend for Bucket {
             .filter(|object| object.size > 0)
             .filter_map(|object| {
                 let name = last(&object.key)?;
-                let known = beside.remove(name).and_then(|(_, info)| info);
+                let known = beside.remove(name).map_or(Ok(None), |(_, info)| info);
                 Some(self.info(name, object.size, object.last_modified.timestamp_millis(), known))
             })
             .collect();
@@ -228,6 +255,10 @@ impl Backend for Bucket {
     }
 
     async fn find(&self, name: &str) -> Result<Option<Info>> {
+        Ok(self.entry(name).await?.map(|entry| entry.info))
+    }
+
+    async fn entry(&self, name: &str) -> Result<Option<Entry>> {
         check_name(name)?;
         let Some(found) = self.head(name).await? else { return Ok(None) };
         let known = self.beside(name).await?;
@@ -235,11 +266,21 @@ impl Backend for Bucket {
     }
 
     async fn write(&self, name: &str, content: ByteStream, told: Told) -> Result<Info> {
+        self.write_entry(name, content, told, None).await
+    }
+
+    async fn write_entry(
+        &self,
+        name: &str,
+        content: ByteStream,
+        told: Told,
+        origin: Option<&Origin>,
+    ) -> Result<Info> {
         check_name(name)?;
         if self.head(name).await?.is_some() {
             return Err(taken(&self.location(name)));
         }
-        self.upload(name, content, told).await
+        self.upload(name, content, told, origin).await
     }
 
     async fn read(&self, name: &str) -> Result<ByteStream> {
@@ -253,14 +294,14 @@ impl Backend for Bucket {
         let parts = (0..found.size).step_by(READ as usize).map(move |from| {
             let options = GetOptions {
                 range: Some(GetRange::Bounded(from..found.size.min(from + READ))),
-                if_match: found.e_tag.clone(),
+                if_match: Some(found.e_tag.clone()).filter(|tag| !tag.is_empty()),
                 ..GetOptions::default()
             };
             let (s3, path, location) = (s3.clone(), path.clone(), location.clone());
             async move {
                 let part = async { s3.get_opts(&path, options).await?.bytes().await };
                 let part = tokio::time::timeout(timeout, part).await.map_err(|_| Fault::Late(timeout));
-                part.and_then(|part| part.map_err(Fault::Said)).map_err(|fault| Error::place(location, fault))
+                part.and_then(|part| part.map_err(Fault::from)).map_err(|fault| Error::place(location, fault))
             }
         });
         Ok(futures::stream::iter(parts).buffered(READS).boxed())
@@ -270,8 +311,8 @@ impl Backend for Bucket {
         check_name(name)?;
         for path in [self.path(name), self.sidecar(name)] {
             match self.within(self.s3.delete(&path)).await {
-                Ok(()) | Err(Fault::Said(object_store::Error::NotFound { .. })) => {}
-                Err(fault) => return Err(self.failed(fault)),
+                Err(fault) if !fault.is_not_found() => return Err(self.failed("delete", &path, fault)),
+                _ => {}
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use object_store::{MultipartId, ObjectStoreExt, PutPayload};
 
 use super::{Bucket, PARTS, last};
 use crate::place::Told;
-use crate::{ByteStream, Error, Info, Result, sidecar};
+use crate::{ByteStream, Error, Info, Origin, Result, sidecar};
 
 /// S3's limit on parts per file.
 const MOST_PARTS: usize = 10_000;
@@ -49,27 +49,36 @@ fn len(part: &[Bytes]) -> usize {
 
 impl Bucket {
     /// Uploads a file under an unused name.
-    pub(super) async fn upload(&self, name: &str, content: ByteStream, told: Told) -> Result<Info> {
+    pub(super) async fn upload(
+        &self,
+        name: &str,
+        content: ByteStream,
+        told: Told,
+        origin: Option<&Origin>,
+    ) -> Result<Info> {
         let path = self.path(name);
         let mut cut = Cut { content: content.fuse(), rest: Bytes::new() };
         let first = cut.next().await?;
         if len(&first) < Self::PART {
-            let info = self.describe(name, told).await?;
+            let info = self.describe(name, told, origin).await?;
             let payload = PutPayload::from_iter(first);
             let put = self.within(self.s3.put(&path, payload)).await;
-            return put.map(|_| info).map_err(|fault| self.failed(fault));
+            return put.map(|_| info).map_err(|fault| self.failed("upload", &path, fault));
         }
         self.give_up_others(&path).await;
-        let id = self.within(self.s3.create_multipart(&path)).await.map_err(|fault| self.failed(fault))?;
+        let id = self
+            .within(self.s3.create_multipart(&path))
+            .await
+            .map_err(|fault| self.failed("upload", &path, fault))?;
         let sent = async {
             let parts = self.send(&path, &id, first, cut).await?;
-            let info = self.describe(name, told).await?;
+            let info = self.describe(name, told, origin).await?;
             match self.within(self.s3.complete_multipart(&path, &id, parts)).await {
                 Ok(_) => Ok(info),
                 // If the response was lost, the retry no longer finds the upload.
                 Err(fault) => match self.head(name).await {
                     Ok(Some(found)) if found.size == info.size => Ok(info),
-                    _ => Err(self.failed(fault)),
+                    _ => Err(self.failed("upload", &path, fault)),
                 },
             }
         };
@@ -99,17 +108,17 @@ impl Bucket {
                 ));
             }
             let put = self.s3.put_part(path, id, number, PutPayload::from_iter(part));
-            self.within(put).await.map_err(|fault| self.failed(fault))
+            self.within(put).await.map_err(|fault| self.failed("upload", path, fault))
         };
         parts.enumerate().map(send).buffered(PARTS).try_collect().await
     }
 
     /// Writes the sidecar, before the file appears so that it never lacks one.
-    async fn describe(&self, name: &str, told: Told) -> Result<Info> {
+    async fn describe(&self, name: &str, told: Told, origin: Option<&Origin>) -> Result<Info> {
         let info = Info { location: self.shown.clone() + name, ..told.await? };
         let path = self.sidecar(name);
-        let put = self.s3.put(&path, sidecar::encode(&info).into());
-        self.within(put).await.map_err(|fault| self.failed(fault))?;
+        let put = self.s3.put(&path, sidecar::encode(&info, origin).into());
+        self.within(put).await.map_err(|fault| self.failed("upload", &path, fault))?;
         Ok(info)
     }
 
