@@ -12,7 +12,7 @@ use skiff_control_plane::layout::Layout;
 use skiff_history::text::{self, printable};
 use skiff_history::{Object, Point, Selector, State, redact};
 use skiff_kube::{Client, HttpsClient};
-use skiff_restore::{Action, FIELD_MANAGER, Plan, Query, Saved, Selection, Step};
+use skiff_restore::{Action, Error, FIELD_MANAGER, Lookup, Plan, Query, Saved, Selection, Step};
 
 use super::client;
 use crate::cli::Settings;
@@ -102,21 +102,40 @@ async fn read(settings: &Settings, selector: Selector, point: &Point) -> Result<
         objects = client::state(settings, &[selector, contents], &state.point).await?.objects;
         by_name = false;
     }
-    let read_more = async |queries: Vec<Query>| -> Result<Vec<Saved>, String> {
-        let selector = |query: Query| Selector {
-            kind: Some(query.resource.to_owned()),
-            name: query.name,
-            namespace: query.namespace,
-        };
-        let selectors: Vec<Selector> = queries.into_iter().map(selector).collect();
-        let mut objects = Vec::new();
-        for chunk in selectors.chunks(MAX_SELECTORS) {
-            objects.extend(client::state(settings, chunk, &state.point).await?.objects);
-        }
-        saved(objects)
+    let read_more = async |queries: Vec<Query>| {
+        look_up(settings, queries.into_iter().map(Lookup::from).collect(), &state.point).await
     };
-    let selection = skiff_restore::select(saved(objects)?, by_name, read_more).await?;
+    let mut selection = skiff_restore::select(saved(objects, &state)?, by_name, read_more).await?;
+    let read_at = async |lookups: Vec<Lookup>, revision: Option<i64>| {
+        look_up(settings, lookups, &revision.map_or_else(|| state.point.clone(), Point::Revision)).await
+    };
+    selection.add_releases(read_at).await?;
     Ok((state, selection))
+}
+
+async fn look_up(settings: &Settings, lookups: Vec<Lookup>, point: &Point) -> Result<Vec<Saved>, String> {
+    let selector =
+        |Lookup { kind, name, namespace, .. }: Lookup| Selector { kind: Some(kind), name, namespace };
+    let (mut selectors, mut objects) = (lookups.into_iter().map(selector).collect::<Vec<_>>(), Vec::new());
+    while !selectors.is_empty() {
+        let (total, chunk) = (selectors.len(), selectors.len().min(MAX_SELECTORS));
+        match client::state(settings, &selectors[..chunk], point).await {
+            Ok(mut state) => {
+                objects.extend(saved(std::mem::take(&mut state.objects), &state)?);
+                selectors.drain(..chunk);
+            }
+            // A release's manifest can outlive one of its kinds.
+            Err(error) => {
+                let is_unknown =
+                    |kind: String| error == printable(&skiff_history::Error::UnknownKind(kind).to_string());
+                selectors.retain(|selector| !selector.kind.clone().is_some_and(is_unknown));
+                if selectors.len() == total {
+                    return Err(error);
+                }
+            }
+        }
+    }
+    Ok(objects)
 }
 
 /// The objects of a namespace or a CRD.
@@ -131,8 +150,14 @@ fn deleted_with(object: &Object) -> Option<Selector> {
     }
 }
 
-fn saved(objects: Vec<Object>) -> Result<Vec<Saved>, String> {
-    let all = objects.into_iter().map(|object| Saved::new(&object.resource, object.value));
+fn saved(objects: Vec<Object>, state: &State) -> Result<Vec<Saved>, String> {
+    let flags = match &state.point {
+        Point::Snapshot(name) => format!("--snapshot {name}"),
+        _ => format!("--to-revision {}", state.revision),
+    };
+    let all = objects
+        .into_iter()
+        .map(|object| Saved::new(&object.resource, object.value).map(|saved| saved.selected_by(&flags)));
     all.collect::<Result<Vec<_>, _>>().map_err(|error| printable(&error.to_string()))
 }
 
@@ -166,9 +191,15 @@ fn count(steps: &[Step], action: Action) -> usize {
 
 fn plan_page(settings: &Settings, state: &State, steps: &[Step]) -> String {
     let mut rows = vec![["ACTION", "NAMESPACE", "OBJECT", "NOTE"].map(str::to_owned)];
-    for step in steps.iter().filter(|step| step.action != Action::Unchanged || !step.notes.is_empty()) {
+    for step in steps
+        .iter()
+        .filter(|step| step.action != Action::Unchanged || !step.notes.is_empty() || step.problem().is_some())
+    {
         let (action, note) = match &step.error {
             Some(error) => ("fail", error.to_string()),
+            None if step.notes.is_empty() => {
+                (step.action.name(), step.problem().map(ToString::to_string).unwrap_or_default())
+            }
             None => (step.action.name(), step.notes.join("; ")),
         };
         rows.push([action, step.namespace(), step.object().as_str(), note.as_str()].map(printable));
@@ -201,7 +232,7 @@ fn json_page(settings: &Settings, state: &State, steps: &[Step]) -> String {
             "namespace": step.namespace(),
             "object": step.object(),
             "notes": step.notes,
-            "error": step.error.as_ref().map(ToString::to_string),
+            "error": step.problem().map(ToString::to_string),
             "diff": diff(settings, step),
         })
     };
@@ -210,17 +241,23 @@ fn json_page(settings: &Settings, state: &State, steps: &[Step]) -> String {
     format!("{}\n", text::json(&page).trim_end())
 }
 
-/// Names each step that has failed.
+/// Names each step that has failed, or falls short.
 fn check(steps: &[Step], negation: &str) -> Result<(), String> {
     let mut failed = 0;
     for step in steps {
-        if let Some(error) = &step.error {
+        if let Some(error) = step.problem() {
             eprintln!("{}: {}", name(step), printable(&error.to_string()));
             failed += 1;
         }
     }
+    let is_repeatable = |step: &Step| {
+        !matches!(step.error, None | Some(Error::ClaimReplaced { .. } | Error::Uninstalling(_)))
+    };
     match failed {
         0 => Ok(()),
+        _ if !steps.iter().any(is_repeatable) => {
+            Err(format!("{failed} of {} objects {negation} restored: see above", steps.len()))
+        }
         _ => Err(format!(
             "{failed} of {} objects {negation} restored: remove the cause, and repeat the command",
             steps.len()

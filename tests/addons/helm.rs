@@ -5,6 +5,7 @@ mod failures;
 mod interruptions;
 mod repository;
 mod sources;
+mod undo;
 mod values;
 
 use serde_json::Value;

@@ -36,6 +36,8 @@ fn a_namespace_and_an_edit_are_undone_on_postgresql() {
     server.bring_back_the_namespace();
     server.undo_an_edit(|_| {});
     server.survive_failures();
+    server.undo_helm();
+    server.replace_a_claim();
 }
 
 /// A shell on the first server of a cluster.
@@ -161,6 +163,57 @@ impl Server {
             require(found.code == 0, found.stderr)
         });
         self.etcdctl(&format!("compact {revision}"));
+    }
+
+    /// Runs a restore that must fail, and then the commands that it quotes.
+    fn follow_remedy(&self, restore: &str, cause: &str) {
+        let failed = self.run(restore);
+        assert!(failed.code == 1 && failed.stderr.contains(cause), "{}{}", failed.stdout, failed.stderr);
+        self.run(failed.stderr.split('`').nth(1).unwrap()).ok();
+    }
+
+    fn read_the_note(&self) {
+        let ready = |pod: Value| expect_eq(text(&pod["status"]["phase"]), "Running");
+        eventually("the pod runs", || ready(self.0.api.get(&format!("{NOTES}/pods/notes-0"))?));
+        assert!(self.run("kubectl exec notes-0 -n notes -- cat /data/notes").ok().contains("first note"));
+    }
+
+    fn undo_helm(&self) {
+        let last = |object: &str, verb: &str| {
+            format!(
+                "$(skiff history {object} -n notes | awk '$3 == \"{verb}\" {{last = $2}} END {{print last - 1}}')"
+            )
+        };
+        // At both points Helm has already written its record, and at the second it has deleted objects.
+        self.run("helm upgrade notes ./notes -n notes --set maxReplicas=1").ok();
+        let point = self.run(&format!("echo {}", last("hpa/notes", "update"))).ok();
+        let restore = format!("skiff history restore -n notes --yes --to-revision {point}");
+        self.follow_remedy(&restore, "helm rollback notes 2 -n notes");
+        self.run(&restore).ok();
+
+        self.run("helm uninstall notes -n notes --keep-history").ok();
+        eventually("the claim is gone", || {
+            self.0.api.absent(&format!("{NOTES}/persistentvolumeclaims/data-notes-0"))
+        });
+        self.run(&format!(
+            "skiff history restore -n notes --yes --to-revision {}",
+            last("cm/notes", "delete")
+        ))
+        .ok();
+        assert!(self.run("helm status notes -n notes").ok().contains("STATUS: deployed"));
+        self.read_the_note();
+        self.run("helm upgrade notes ./notes -n notes --set maxReplicas=1").ok();
+    }
+
+    fn replace_a_claim(&self) {
+        let volume = || self.get("persistentvolumeclaims/data-notes-0")["spec"]["volumeName"].clone();
+        let before = volume();
+        self.run("kubectl delete -n notes pvc/data-notes-0 pod/notes-0 --wait=false").ok();
+        eventually("the claim is replaced", || {
+            require(![&before, &Value::Null].contains(&&volume()), "it is not")
+        });
+        self.follow_remedy("skiff history restore pvc/data-notes-0 -n notes --yes", "the StatefulSet notes");
+        self.read_the_note();
     }
 
     fn survive_failures(&self) {

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, POLL_INTERVAL, WAIT_TIMEOUT};
 use crate::fields::{self, items};
 use crate::owners::{self, Owners};
 use crate::plan::percent;
-use crate::{Action, Error, Plan, Report, Saved, Step, managed_fields, services, volumes};
+use crate::{Action, Error, Plan, Report, Saved, Step, managed_fields, services, stateful_sets, volumes};
 
 impl Plan {
     /// Writes the objects, and returns the steps with their errors. A failure does not stop the other steps, unless
@@ -41,7 +41,7 @@ impl Plan {
 }
 
 async fn write(cluster: &Cluster, step: &mut Step, earlier: &[Step]) -> Result<(), Error> {
-    volumes::check_claims(step, earlier)?;
+    stateful_sets::check_claims(step, earlier)?;
     // First, so that the data cannot expire below a volume that exists.
     if step.has_kept_data {
         volumes::restore_data(cluster, &step.saved).await?;

@@ -1,5 +1,7 @@
 //! Why an object, or all of them, cannot be restored.
 
+use skiff_kube::ObjectKey;
+
 /// Why an object, or all of them, cannot be restored.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -38,6 +40,45 @@ pub enum Error {
         node: String,
         /// What went wrong.
         reason: String,
+    },
+    /// A claim that is bound to this volume is being deleted.
+    #[error(
+        "it is still being deleted, which cannot be cancelled. Protect its data with `kubectl patch pv/{0} -p \
+         '{{\"spec\":{{\"persistentVolumeReclaimPolicy\":\"Retain\"}}}}'`, stop its pods by scaling their \
+         StatefulSet or Deployment to 0, and repeat the command"
+    )]
+    ClaimTerminating(String),
+    /// Another claim has the name of a volume's claim.
+    #[error(
+        "a new claim {claim} is in the way. To replace that, and discard what was written to it, {remedy}"
+    )]
+    ClaimReplaced {
+        /// Its namespace and name.
+        claim: ObjectKey,
+        /// What to do.
+        remedy: String,
+    },
+    /// A volume is bound to this other claim.
+    #[error(
+        "it belongs to the claim {0} now, so its former claim does not get its data: copy the files from there"
+    )]
+    VolumeTaken(ObjectKey),
+    /// A volume's data was neither retained nor kept.
+    #[error(
+        "its data is gone, so its claim, and any StatefulSet or pod that uses it, is without the files: copy them \
+         from a backup. The reclaim policy Retain or --local-storage-keep-deleted prevents this"
+    )]
+    DataLost,
+    /// The history has this release only half uninstalled.
+    #[error("the Helm release {0} was being uninstalled: restore it from an earlier revision or snapshot")]
+    Uninstalling(ObjectKey),
+    /// Helm's record of a release does not match the restored objects.
+    #[error("Helm still has the release as of its later revision {version}: {remedy}")]
+    NewerRelease {
+        /// That revision.
+        version: u64,
+        /// What to do.
+        remedy: String,
     },
 }
 

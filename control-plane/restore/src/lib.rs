@@ -10,6 +10,7 @@ mod apply;
 mod cluster;
 mod error;
 mod fields;
+mod helm;
 mod managed_fields;
 mod owners;
 mod plan;
@@ -17,13 +18,14 @@ mod rules;
 mod saved;
 mod select;
 mod services;
+mod stateful_sets;
 mod step;
 mod volumes;
 
 pub use error::Error;
 pub use plan::{Plan, Report};
 pub use saved::Saved;
-pub use select::{Query, Selection, select};
+pub use select::{Lookup, Query, Selection, select};
 pub use step::{Action, Step};
 
 /// The field manager that the client must write as.

@@ -8,6 +8,7 @@ use skiff_kube::core::{Namespace, PersistentVolume, PersistentVolumeClaim, Servi
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, WAIT_TIMEOUT};
+use crate::helm::Releases;
 use crate::owners::{self, Owners};
 use crate::services::Allocations;
 use crate::{Action, Error, Selection, Step, fields, managed_fields, rules, volumes};
@@ -56,6 +57,7 @@ impl Plan {
             cluster: &cluster,
             allocations,
             owners: Owners::new(&steps),
+            releases: Releases::new(&steps),
             wanted: wanted.collect(),
             deadline: Instant::now() + WAIT_TIMEOUT,
         };
@@ -89,6 +91,7 @@ struct Planner<'a> {
     cluster: &'a Cluster,
     allocations: Allocations,
     owners: Owners,
+    releases: Releases,
     /// The old UIDs of the objects that exist after the restore.
     wanted: HashSet<String>,
     /// For all volumes that are being reclaimed.
@@ -109,6 +112,7 @@ impl Planner<'_> {
         if step.saved.is::<PersistentVolumeClaim>() {
             volumes::plan_claim(step, earlier);
         }
+        self.releases.plan(self.cluster, step).await?;
         self.allocations.plan(step);
         self.plan_owners(step).await?;
         if let Some(live) = &step.live {

@@ -4,13 +4,12 @@ use std::collections::HashSet;
 
 use skiff_kube::ObjectKey;
 use skiff_kube::api::batch::v1::Job;
-use skiff_kube::core::{Namespace, Pod};
+use skiff_kube::core::{Namespace, PersistentVolumeClaim, Pod};
 use skiff_kube::meta::OwnerReference;
 
-use crate::Saved;
+use crate::{Saved, helm};
 
 pub(crate) const TOKEN_SECRET: &str = "kubernetes.io/service-account-token";
-const HELM_SECRET: &str = "helm.sh/release.v1";
 
 /// What may happen to an object.
 #[derive(Clone, PartialEq, Eq)]
@@ -39,9 +38,15 @@ fn has_finished(saved: &Saved) -> bool {
 /// For an object that was not asked for by name. `selecting` has the Services with a selector.
 pub(crate) fn policy(saved: &Saved, selecting: &HashSet<ObjectKey>) -> Policy {
     let skip = |reason: &str| Policy::Skip(reason.to_owned());
+    if helm::is_transient(saved) {
+        return skip("belongs to one run of helm");
+    }
     if saved.metadata.deletion_timestamp.is_some() {
-        // The objects that were still in a namespace need it.
-        return if saved.is::<Namespace>() { Policy::Create } else { skip("was being deleted") };
+        // The objects that were still in a namespace need it. So do the pods of a claim, and the release of a chart.
+        let is_claim =
+            saved.is::<PersistentVolumeClaim>() && controller(saved).is_none_or(|owner| owner.kind != "Pod");
+        let was_in_use = saved.is::<Namespace>() || is_claim || helm::release_of_chart(saved).is_some();
+        return if was_in_use { Policy::Create } else { skip("was being deleted") };
     }
     if let Some(owner) = controller(saved) {
         // Their controller would create them with other content, such as a new password.
@@ -65,9 +70,8 @@ pub(crate) fn policy(saved: &Saved, selecting: &HashSet<ObjectKey>) -> Policy {
         _ if has_finished(saved) => skip("had finished, and would run again"),
         ("", "Pod") | ("batch", "Job") => Policy::Create,
         // Newer revisions of a release stay, so an older one must not become the deployed one again.
-        ("", "Secret") if matches!(saved.value["type"].as_str(), Some(TOKEN_SECRET | HELM_SECRET)) => {
-            Policy::Create
-        }
+        _ if helm::release_of(saved).is_some() => Policy::Create,
+        ("", "Secret") if saved.value["type"] == TOKEN_SECRET => Policy::Create,
         _ => Policy::Restore,
     }
 }

@@ -15,6 +15,8 @@ pub struct Saved {
     pub(crate) key: ObjectKey,
     pub(crate) metadata: Metadata,
     pub(crate) value: Value,
+    /// The flags that select this version, for remedies.
+    pub(crate) point: String,
 }
 
 impl Saved {
@@ -32,7 +34,13 @@ impl Saved {
         };
         let key = ObjectKey::new(metadata.namespace.as_deref().unwrap_or_default(), &metadata.name);
         let resource = resource(api_version, kind, plural, !key.namespace.is_empty());
-        Ok(Saved { resource, key, metadata, value })
+        Ok(Saved { resource, key, metadata, value, point: "--to-revision REVISION".to_owned() })
+    }
+
+    /// With the flags of `skiff history restore` that select this version, which remedies quote.
+    #[must_use]
+    pub fn selected_by(self, flags: &str) -> Saved {
+        Saved { point: flags.to_owned(), ..self }
     }
 
     pub(crate) fn group_kind(&self) -> (&str, &str) {

@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashSet};
 
 use skiff_kube::ObjectKey;
+use skiff_kube::api::apps::v1::StatefulSet;
 use skiff_kube::core::{Namespace, Service};
 
 use crate::rules::{self, Policy};
-use crate::{Saved, volumes};
+use crate::{Saved, helm, stateful_sets, volumes};
 
 /// More objects to read at the same point of the history. There may be none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,16 +21,34 @@ pub struct Query {
     pub name: Option<String>,
 }
 
+/// As [`Query`], for any kind. One that the history does not know has no objects.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Lookup {
+    /// Kinds as kubectl names them, separated by commas.
+    pub kind: String,
+    /// `None` for all. A cluster-scoped kind ignores it.
+    pub namespace: Option<String>,
+    /// `None` for all.
+    pub name: Option<String>,
+}
+
+impl From<Query> for Lookup {
+    fn from(Query { resource, namespace, name }: Query) -> Lookup {
+        Lookup { kind: resource.to_owned(), namespace, name }
+    }
+}
+
 /// The objects of a restore.
 pub struct Selection(pub(crate) Vec<(Saved, Policy)>);
 
 impl Selection {
-    fn wanted(&self) -> impl Iterator<Item = &Saved> {
+    pub(crate) fn wanted(&self) -> impl Iterator<Item = &Saved> {
         self.0.iter().filter(|(_, policy)| !matches!(policy, Policy::Skip(_))).map(|(saved, _)| saved)
     }
 
     /// What was not chosen is never changed back.
-    fn require(&mut self, mut objects: Vec<Saved>) {
+    pub(crate) fn require(&mut self, mut objects: Vec<Saved>) {
         let identity = |saved: &Saved| (saved.resource.qualified_name(), saved.key.clone());
         let mut known: HashSet<_> = self.0.iter().map(|(saved, _)| identity(saved)).collect();
         objects.retain(|saved| known.insert(identity(saved)));
@@ -73,7 +92,12 @@ pub async fn select<E>(
         }
         let uids: HashSet<String> = owners().map(|owner| owner.metadata.uid.clone()).collect();
         let mut owned = read(queries.into_iter().collect()).await?;
-        owned.retain(|saved| saved.metadata.owners().iter().any(|owner| uids.contains(&owner.uid)));
+        let sets: Vec<StatefulSet> = selection.wanted().filter_map(Saved::typed).collect();
+        owned.retain(|saved| {
+            let is_owned = saved.metadata.owners().iter().any(|owner| uids.contains(&owner.uid));
+            is_owned && !helm::is_transient(saved)
+                || sets.iter().any(|set| stateful_sets::is_claim_of(set, saved))
+        });
         selection.require(owned);
     }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 use skiff_kube::meta::OwnerReference;
 
 use crate::rules::Policy;
-use crate::{Error, Saved, fields};
+use crate::{Error, Saved, fields, volumes};
 
 /// What happens to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +40,8 @@ pub struct Step {
     pub notes: Vec<String>,
     /// Why it cannot be done, or has failed.
     pub error: Option<Error>,
+    /// What stays undone even if the step succeeds.
+    pub(crate) shortfall: Option<Error>,
     pub(crate) saved: Saved,
     /// The object when the plan was made.
     pub(crate) live: Option<Value>,
@@ -59,6 +61,7 @@ impl Step {
             action: Action::Create,
             notes: Vec::new(),
             error: None,
+            shortfall: None,
             saved,
             live: None,
             desired: Value::Null,
@@ -90,6 +93,11 @@ impl Step {
         matches!(self.action, Action::Create | Action::Update) && self.error.is_none()
     }
 
+    /// Why the result is not what was asked for: the error, or what even a successful step leaves undone.
+    pub fn problem(&self) -> Option<&Error> {
+        self.error.as_ref().or(self.shortfall.as_ref())
+    }
+
     /// The object before and after, without status and system fields, but with the values of a Secret.
     pub fn contents(&self) -> (Option<Value>, Value) {
         let content = |version: &Value| fields::content(&self.saved, version);
@@ -103,7 +111,11 @@ impl Step {
     /// Starts planning from the live object.
     pub(crate) fn observe(&mut self, live: Option<Value>) -> Result<(), Error> {
         self.desired = match &live {
-            Some(live) if fields::is_deleting(live) => return Err(Error::Terminating),
+            Some(live) if fields::is_deleting(live) => {
+                return Err(volumes::volume_of(&self.saved)
+                    .filter(|name| live["spec"]["volumeName"] == *name)
+                    .map_or(Error::Terminating, Error::ClaimTerminating));
+            }
             Some(live) if self.is_create_only => live.clone(),
             _ => fields::for_create(&self.saved),
         };

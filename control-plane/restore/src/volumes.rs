@@ -4,7 +4,6 @@
 //! which it would be released, and its data deleted.
 
 use serde_json::{Value, json};
-use skiff_kube::api::apps::v1::StatefulSet;
 use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim};
 use skiff_kube::{Api, Method, Object, ObjectKey, Request, escape, storage};
 use skiff_local_path::api::{self, Operation, PROVISIONER, ROUTE, Response, VOLUME_NODE};
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::saved::decode;
-use crate::{Action, Error, Saved, Step, fields};
+use crate::{Action, Error, Saved, Step, fields, stateful_sets};
 
 const CLAIM_REF: &[&str] = &["spec", "claimRef"];
 
@@ -122,9 +121,15 @@ pub(crate) async fn plan_volume(cluster: &Cluster, step: &mut Step, deadline: In
         return Err(Error::Reclaiming);
     }
     let live = step.live.as_ref().map(decode::<PersistentVolume>).transpose()?;
+    let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
+    // One that had no claim then, and still exists, has lost nothing.
+    let is_missed = live.is_none() || phase == Some("Bound");
+    let is_replaced = claim
+        .is_some_and(|claim| claim.spec.and_then(|spec| spec.volume_name).as_deref() != Some(volume.name()));
     let holder = live.as_ref().and_then(claim_of).map(|(holder, _)| holder);
     if let Some(other) = holder.as_ref().filter(|holder| key.as_ref().is_some_and(|key| key != *holder)) {
         step.skip(format!("belongs to the claim {other} now"));
+        step.shortfall = is_missed.then(|| Error::VolumeTaken(other.clone()));
         return Ok(());
     }
     let data = match undelete(cluster, &volume, true).await {
@@ -133,20 +138,22 @@ pub(crate) async fn plan_volume(cluster: &Cluster, step: &mut Step, deadline: In
         _ if live.is_some() => Data::InPlace,
         Ok(None) if is_deleted_on_release(&volume) => Data::Gone,
         Ok(None) => Data::InPlace,
+        // With a `pathPattern`, the new claim's volume is at its path.
+        Err(Error::Node { reason, .. }) if is_replaced && reason.contains("overlaps") => Data::Kept,
         Err(error) => return Err(error),
     };
-    if data == Data::Gone && live.is_none() {
+    step.shortfall = (data == Data::Gone && is_missed).then_some(Error::DataLost);
+    if data == Data::Gone && (live.is_none() || is_replaced) {
         step.skip("has lost its data".to_owned());
         return Ok(());
     }
-    if claim
-        .is_some_and(|claim| claim.spec.and_then(|spec| spec.volume_name).as_deref() != Some(volume.name()))
-    {
-        step.skip(
-            "has its data, but a new claim is in the way: delete that, and restore to this revision"
-                .to_owned(),
-        );
-        return Ok(());
+    if let Some(claim) = key.clone().filter(|_| is_replaced) {
+        if !is_missed {
+            step.skip("was released, and its claim has another volume".to_owned());
+            return Ok(());
+        }
+        let remedy = stateful_sets::replacement(cluster, &claim, &step.saved.point).await?;
+        return Err(Error::ClaimReplaced { claim, remedy });
     }
     match data {
         Data::InPlace => {}
@@ -184,20 +191,4 @@ pub(crate) fn plan_claim(step: &mut Step, earlier: &[Step]) {
         }
         _ => {}
     }
-}
-
-/// Holds back a StatefulSet that would take the name of a claim which is still missing.
-pub(crate) fn check_claims(step: &Step, earlier: &[Step]) -> Result<(), Error> {
-    let templates = step.saved.typed::<StatefulSet>().and_then(|set| set.spec?.volume_claim_templates);
-    for template in templates.iter().flatten() {
-        let prefix = format!("{}-{}-", template.name(), step.saved.key.name);
-        let failed = earlier.iter().filter(|other| other.error.is_some()).map(|other| &other.saved);
-        for claim in failed.filter(|other| other.is::<PersistentVolumeClaim>()) {
-            let ordinal = claim.key.name.strip_prefix(&prefix).and_then(|rest| rest.parse::<u32>().ok());
-            if claim.key.namespace == step.saved.key.namespace && ordinal.is_some() {
-                return Err(Error::ClaimFailed(claim.key.name.clone()));
-            }
-        }
-    }
-    Ok(())
 }

@@ -19,6 +19,7 @@ pub mod pin;
 mod progress;
 mod protection;
 mod release;
+pub mod rendered;
 mod source;
 mod status;
 #[cfg(test)]

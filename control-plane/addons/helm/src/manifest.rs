@@ -1,6 +1,6 @@
 //! The kinds in the manifest that helm stores with a release.
 
-const SEPARATOR: &str = "\n---\n";
+pub(crate) const SEPARATOR: &str = "\n---\n";
 /// Deleting one of these loses nothing that the chart cannot create again.
 const STATELESS_KINDS: [&str; 21] = [
     "APIService",

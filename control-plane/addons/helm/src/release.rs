@@ -56,6 +56,11 @@ impl Revision {
         self.rest.get("chart")?.pointer("/metadata/version")?.as_str()
     }
 
+    /// The values that the user has given.
+    pub(crate) fn values(&self) -> Option<&Value> {
+        self.rest.get("config")
+    }
+
     pub(crate) fn decode(stored: &[u8]) -> io::Result<Revision> {
         let (gzip, mut json) = (BASE64_STANDARD.decode(stored).map_err(io::Error::other)?, Vec::new());
         GzDecoder::new(&gzip[..]).take(MAX_REVISION_BYTES).read_to_end(&mut json)?;

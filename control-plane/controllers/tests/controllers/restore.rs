@@ -237,6 +237,8 @@ async fn claims_get_their_volumes_back_or_are_said_to_be_empty() {
         notes(&steps, "persistentvolumeclaim/reclaimed"),
         "comes back empty: its volume has lost its data"
     );
+    let short: Vec<String> = steps.iter().filter(|step| step.problem().is_some()).map(Step::object).collect();
+    assert_eq!(short, ["persistentvolume/reclaimed"]);
     assert!(get(&cluster, ("", CLAIMS, "reclaimed")).await["spec"]["volumeName"].is_null());
     assert!(get(&cluster, ("", VOLUMES, "reclaimed")).await.is_null());
 }
