@@ -60,12 +60,7 @@ pub(crate) fn compared(content: ByteStream, info: &Info) -> ByteStream {
     let state = (content, Summing::default(), info.clone());
     Box::pin(futures::stream::try_unfold(state, |(mut content, mut summing, info)| async {
         let Some(piece) = content.next().await.transpose()? else {
-            let found = summing.finish();
-            compare(&info, &found.parts)?;
-            if found.size != info.size {
-                let what = format!("size mismatch: found {} bytes, expected {}", found.size, info.size);
-                return Err(Error::damaged(&info.location, what));
-            }
+            compare_all(&info, &summing.finish())?;
             return Ok(None);
         };
         let known = summing.sums.parts.len();
@@ -75,6 +70,16 @@ pub(crate) fn compared(content: ByteStream, info: &Info) -> ByteStream {
         }
         Ok(Some((piece, (content, summing, info))))
     }))
+}
+
+/// Fails if a whole file does not match the metadata.
+pub(crate) fn compare_all(info: &Info, found: &Sums) -> Result<()> {
+    compare(info, &found.parts)?;
+    if found.size != info.size {
+        let what = format!("size mismatch: found {} bytes, expected {}", found.size, info.size);
+        return Err(Error::damaged(&info.location, what));
+    }
+    Ok(())
 }
 
 fn compare(info: &Info, found: &[String]) -> Result<()> {

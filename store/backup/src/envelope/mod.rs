@@ -13,7 +13,7 @@ mod wrap;
 use serde::{Deserialize, Serialize};
 
 pub use key::Key;
-pub(crate) use unwrap::unwrap;
+pub(crate) use unwrap::{is_plain, unwrap};
 pub(crate) use wrap::{Wrapping, wrap};
 
 /// Extension of encrypted files.

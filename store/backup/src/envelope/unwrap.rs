@@ -37,6 +37,15 @@ pub(crate) fn unwrap(
     }
 }
 
+/// Whether [`unwrap`] would only copy a file.
+pub(crate) fn is_plain(name: &str, source: impl Read) -> io::Result<bool> {
+    let (head, _) = look(source)?;
+    Ok(!(head == seal::MAGIC
+        || name.ends_with(super::ENCRYPTED)
+        || head.starts_with(ZIP)
+        || head.starts_with(ZSTD)))
+}
+
 /// Peeks at the first bytes.
 fn look(mut source: impl Read) -> io::Result<(Vec<u8>, impl Read)> {
     let mut head = Vec::new();

@@ -175,6 +175,10 @@ impl Backend for Folder {
         format!("file://{}", self.path(name).display())
     }
 
+    fn local_path(&self, name: &str) -> Option<PathBuf> {
+        Some(self.path(name))
+    }
+
     async fn list(&self) -> Result<Vec<Info>> {
         self.entries().await.map(infos)
     }

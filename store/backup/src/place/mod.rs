@@ -4,6 +4,8 @@ mod bucket;
 mod folder;
 mod share;
 
+use std::path::PathBuf;
+
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 
@@ -39,6 +41,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Deletes a file and its metadata. A missing file is not an error.
     async fn delete(&self, name: &str) -> Result<()>;
+
+    /// The file's path, if it can be opened in place.
+    fn local_path(&self, _name: &str) -> Option<PathBuf> {
+        None
+    }
 
     /// As [`Backend::list`], with origins. An unreadable sidecar is no error.
     async fn entries(&self) -> Result<Vec<Entry>> {

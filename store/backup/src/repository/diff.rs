@@ -113,7 +113,7 @@ impl Repository {
         for info in self.chain(&Target::Snapshot(name.to_owned())).await? {
             let place = self.places.iter().find(|place| place.location(&info.name) == info.location);
             let place = place.ok_or_else(|| Error::Refused(format!("snapshot {name} not found")))?;
-            chain.push(self.opened(place.as_ref(), &info, progress).await?);
+            chain.push(self.opened(place.as_ref(), &info, progress).await?.0);
         }
         let (path, name) = (dir.path().join("state"), name.to_owned());
         let fill = tokio::task::spawn_blocking(move || {

@@ -44,13 +44,25 @@ impl Repository {
         Err(problem.unwrap_or_else(|| Error::Refused(format!("snapshot {name} not found"))))
     }
 
-    /// Unwraps the first intact copy of a snapshot into an anonymous file, and opens it. `None` if no backend
-    /// has it.
+    /// Opens the first intact copy of a snapshot: a plain local file in place, any other unwrapped into an
+    /// anonymous file. `None` if no backend has it.
     ///
     /// # Errors
     /// As [`Repository::fetch`].
     pub async fn unpack(&self, name: &str, progress: &dyn Progress) -> Result<Option<EtcdSnapshot>> {
-        let mut problem = None;
+        Ok(self.unpack_with_size(name, progress).await?.map(|(snapshot, _)| snapshot))
+    }
+
+    /// As [`Repository::unpack`], with its unwrapped size in bytes.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn unpack_with_size(
+        &self,
+        name: &str,
+        progress: &dyn Progress,
+    ) -> Result<Option<(EtcdSnapshot, u64)>> {
+        let mut problem: Option<Error> = None;
         for place in &self.places {
             let opened = match self.copy_in(place.as_ref(), name).await {
                 Ok(Some(info)) => self.opened(place.as_ref(), &info, progress).await,
@@ -58,7 +70,12 @@ impl Repository {
                 Err(error) => Err(error),
             };
             match opened {
-                Ok(snapshot) => return Ok(Some(snapshot)),
+                Ok(opened) => {
+                    if let Some(error) = problem {
+                        tracing::warn!(location = place.location(name), %error, "using another copy of a snapshot");
+                    }
+                    return Ok(Some(opened));
+                }
                 // Deleted meanwhile.
                 Err(_) if matches!(place.find(name).await, Ok(None)) => {}
                 Err(error) => problem = problem.or(Some(error)),

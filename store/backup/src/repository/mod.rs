@@ -3,6 +3,7 @@
 mod chain;
 mod diff;
 mod fetch;
+mod in_place;
 mod save;
 mod verify;
 

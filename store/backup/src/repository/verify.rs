@@ -2,10 +2,14 @@
 
 use std::fs::File;
 use std::io::Seek;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use skiff_store::etcd_snapshot::{Checksum, EtcdSnapshot};
 
-use super::{Progress, Repository};
+use super::save::telling;
+use super::{Progress, Repository, in_place};
+use crate::envelope::Compression;
 use crate::place::Backend;
 use crate::{Error, Info, Notes, Result};
 
@@ -54,7 +58,7 @@ impl Repository {
     }
 
     async fn verify_copy(&self, place: &dyn Backend, info: Info, progress: &dyn Progress) -> Result<Report> {
-        let snapshot = self.opened(place, &info, progress).await?;
+        let (snapshot, _) = self.opened(place, &info, progress).await?;
         let (revision, since) = (snapshot.revision(), snapshot.since());
         let notes = Notes::decode(&info.location, &snapshot.notes())?;
         let location = info.location.clone();
@@ -72,22 +76,46 @@ impl Repository {
         })
     }
 
-    /// A backend's file, unwrapped into an anonymous file that is deleted on drop.
+    /// A backend's file and its size: in place, or unwrapped into an anonymous file that is deleted on drop.
     pub(super) async fn opened(
         &self,
         place: &dyn Backend,
         info: &Info,
         progress: &dyn Progress,
-    ) -> Result<EtcdSnapshot> {
+    ) -> Result<(EtcdSnapshot, u64)> {
         let failed = |error| Error::place(self.scratch.display(), error);
-        let mut file: File = tempfile::tempfile_in(&self.scratch).map_err(failed)?;
-        self.open(place, info, file.try_clone().map_err(failed)?, &self.scratch, progress).await?;
+        let (mut file, checksum) = match checked_in_place(place, info, progress).await? {
+            Some(checked) => checked,
+            None => {
+                let file = tempfile::tempfile_in(&self.scratch).map_err(failed)?;
+                self.open(place, info, file.try_clone().map_err(failed)?, &self.scratch, progress).await?;
+                (file, Checksum::Compare)
+            }
+        };
         file.rewind().map_err(failed)?;
-        let location = info.location.clone();
-        let open =
-            move || EtcdSnapshot::open(file, Checksum::Compare).map_err(|error| inside(&location, error));
+        let (location, size) = (info.location.clone(), file.metadata().map_err(failed)?.len());
+        let open = move || {
+            EtcdSnapshot::open(file, checksum)
+                .map(|snapshot| (snapshot, size))
+                .map_err(|error| inside(&location, error))
+        };
         tokio::task::spawn_blocking(open).await.map_err(|error| Error::place(&info.location, error))?
     }
+}
+
+/// See [`in_place::checked`].
+async fn checked_in_place(
+    place: &dyn Backend,
+    info: &Info,
+    progress: &dyn Progress,
+) -> Result<Option<(File, Checksum)>> {
+    let is_wrapped = info.encrypted || info.compression != Compression::None;
+    let Some(path) = place.local_path(&info.name).filter(|_| !is_wrapped) else { return Ok(None) };
+    let done = Arc::new(AtomicU64::new(0));
+    let (counter, expected) = (Arc::downgrade(&done), info.clone());
+    let work = tokio::task::spawn_blocking(move || in_place::checked(&path, &expected, &counter));
+    let work = async { work.await.map_err(|error| Error::place(&info.location, error))? };
+    telling(progress, "read", info.size, &done, work).await
 }
 
 /// An error in a file's content.

@@ -216,3 +216,31 @@ async fn zip_files_go_both_ways() {
     fs::write(dir.path().join(name), python(write, &[&plain])).unwrap();
     assert_eq!(repository.verify(name, &Silent).await.unwrap().revision, 21);
 }
+
+#[tokio::test]
+async fn a_plain_file_is_verified_without_a_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let repository = over([folder(dir.path())]).with_scratch(dir.path().join("missing"));
+    drop(repository.save(store().await.as_ref(), &save("plain", Compression::None), &Silent).await.unwrap());
+    repository.verify("plain", &Silent).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_file_of_another_cluster_is_neither_a_copy_nor_a_parent() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), store().await);
+    let [own, other] = ["own", "other"].map(|name| folder(&dir.path().join(name)));
+    let mut revision = 0;
+    for (place, cluster, name) in [(&own, "own", "base"), (&other, "other", "base"), (&other, "own", "next")]
+    {
+        let mut save = save(name, Compression::None);
+        save.notes.origin = Some(skiff_backup::Origin::new(cluster, 1, ""));
+        (save.notes.parent, save.since) = (name == "next").then(|| ("base".to_owned(), revision)).unzip();
+        revision = over([place.clone()]).save(store.as_ref(), &save, &Silent).await.unwrap().kept[0].revision;
+    }
+    let both = over([own, other.clone()]).with_cluster(Some("own"));
+    assert_eq!(both.copy("base", &Silent).await.unwrap().failed.len(), 1);
+    assert_eq!(both.verify("base", &Silent).await.unwrap().copies.len(), 1);
+    let next = skiff_backup::Target::Snapshot("next".to_owned());
+    assert_eq!(both.chain(&next).await.unwrap().len(), 2);
+    assert!(over([other]).chain(&next).await.is_err());
+}
