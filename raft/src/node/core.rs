@@ -69,6 +69,7 @@ pub(crate) struct Core {
     /// Why the last snapshot sent to this member was not received, and the last
     /// applied entry then: once it applies more, it needs that snapshot no longer.
     pub(crate) snapshot_fault: Mutex<Option<(u64, String)>>,
+    pub(crate) locations: super::discovery::Locations,
     /// Hashes at the last compactions.
     pub(crate) hashes: Arc<HashBook>,
 }

@@ -15,7 +15,7 @@ use skiff_store::pb::skiff::v1::{Command, CommandBatch};
 
 use super::core::Core;
 use super::skew::PROGRAM_VERSION;
-use super::{Node, corruption, election, leadership, leases, membership, moving, quota, wire};
+use super::{Node, corruption, discovery, election, leadership, leases, membership, moving, quota, wire};
 use crate::metrics::METRICS;
 use crate::pb::skiff::raft::v1::{self as pb, reply::Answer, request::Ask};
 use crate::peer::{PeerHandler, Reply, Request, TransferLeaderRequest, TransferLeaderResponse};
@@ -182,7 +182,7 @@ async fn answer(core: &Arc<Core>, ask: Ask) -> Result<Answer> {
             Answer::ClusterInfo(pb::ClusterInfoReply {
                 cluster_id: core.cluster_id,
                 member_id: core.member_id,
-                members: core.members(),
+                members: discovery::members(core),
                 removed,
             })
         }

@@ -105,12 +105,15 @@ async fn remove(core: &Arc<Core>, id: u64) -> Result<u64> {
 async fn update(core: &Arc<Core>, id: u64, mut urls: Vec<String>) -> Result<u64> {
     urls.sort();
     let membership = core.membership();
-    let Some(node) = membership.get_node(&id) else { return Err(ApiError::MemberNotFound.into()) };
-    check_urls(&membership, Some(id), &urls)?;
-    let node = MemberNode { peer_urls: urls, ..node.clone() };
+    membership.get_node(&id).ok_or(ApiError::MemberNotFound)?;
+    let moves = match check_urls(&membership, Some(id), &urls) {
+        Ok(()) => BTreeMap::from([(id, urls)]),
+        Err(error) => core.locations.exchange(&membership, id, &urls).ok_or(error)?,
+    };
+    let moved = |(id, peer_urls)| Some((id, MemberNode { peer_urls, ..membership.get_node(&id)?.clone() }));
+    let nodes: BTreeMap<u64, MemberNode> = moves.into_iter().filter_map(moved).collect();
     retried(core, || async {
-        let nodes = BTreeMap::from([(id, node.clone())]);
-        let change = ChangeMembers::SetNodes(nodes);
+        let change = ChangeMembers::SetNodes(nodes.clone());
         core.raft().change_membership(change, true).await.map(|response| response.log_id.index)
     })
     .await

@@ -14,6 +14,7 @@ mod config;
 mod contact;
 mod core;
 mod corruption;
+mod discovery;
 mod disk;
 mod election;
 mod fast_failover;

@@ -54,10 +54,14 @@ impl Node {
 
 /// Reaches a member where it says it is, unless the membership has a member there.
 pub(super) fn announced(core: &Core, member: u64, urls: &[String]) {
+    if core.locations.get(member).is_some_and(|found| found == urls) {
+        return;
+    }
     let membership = core.membership();
     let is_known = |url: &String| membership.nodes().any(|(_, node)| node.peer_urls.contains(url));
     let new: Vec<String> = urls.iter().filter(|url| !is_known(url)).cloned().collect();
     if let Some(node) = membership.get_node(&member) {
+        core.locations.set(member, &new);
         core.peers.announce(member, node, &new);
     }
 }

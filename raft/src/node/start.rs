@@ -179,6 +179,7 @@ impl Node {
             published: watch::Sender::new(false),
             changing: Default::default(),
             ended: watch::Sender::new(None),
+            locations: Default::default(),
             snapshot_fault: Default::default(),
             log_dir,
             disk: Default::default(),

@@ -187,7 +187,8 @@ impl Link {
         if let Some(elapsed) = round_trip {
             self.sent.round_trip.observe(elapsed.as_secs_f64());
         }
-        if !self.active.swap(true, Ordering::Relaxed) {
+        // A link without a member serves one probe of a URL.
+        if self.peer() != 0 && !self.active.swap(true, Ordering::Relaxed) {
             self.sent.active.set(1.0);
             tracing::info!(peer = hex(self.peer()), "peer became active");
         }

@@ -31,7 +31,7 @@ fn new_address() -> SocketAddr {
 /// A member of a cluster under test.
 pub(crate) struct Member {
     pub(crate) name: String,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     data: tempfile::TempDir,
     faults: Arc<Faults>,
     cluster: Vec<(String, Vec<String>)>,

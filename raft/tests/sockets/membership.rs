@@ -79,3 +79,44 @@ async fn a_majority_moves_away_from_the_leader() {
 async fn a_majority_moves_with_the_leader() {
     a_majority_moves(true).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_members_move_to_new_addresses_and_then_to_each_other_s() {
+    let mut members = cluster(3, &Arc::default(), |_| ()).await;
+    put(&members[0], "key", "1").await;
+    for is_exchange in [false, true] {
+        agree(&members.iter().collect::<Vec<_>>()).await;
+        let former: Vec<_> = members.iter().map(|member| member.address).collect();
+        for (index, member) in members.iter_mut().enumerate() {
+            member.kill().await;
+            match is_exchange {
+                true => member.address = former[(index + 1) % 3],
+                false => member.readdress(),
+            }
+        }
+        for member in &mut members {
+            member.start().await;
+        }
+        let seeds = Vec::from_iter((!is_exchange).then(|| members[0].url()));
+        let searches = futures::future::join_all(members.iter().map(async |member| {
+            loop {
+                member.node().find_members(&member.url(), async { seeds.clone() }).await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }));
+        let moves = futures::future::try_join_all(members.iter().map(|m| m.node().move_to(vec![m.url()])));
+        let recorded = async {
+            tokio::time::timeout(DEADLINE, moves).await.expect("they are found").unwrap();
+            put(&members[1], "key", "2").await;
+            agree(&members.iter().collect::<Vec<_>>()).await;
+            members[2].node().members(false).await.unwrap()
+        };
+        let recorded = tokio::select! {
+            _ = searches => unreachable!(),
+            recorded = recorded => recorded,
+        };
+        for member in &members {
+            assert!(recorded.iter().any(|own| own.name == member.name && own.peer_ur_ls == [member.url()]));
+        }
+    }
+}
