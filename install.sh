@@ -19,7 +19,8 @@ Installs and configures skiff as a systemd or OpenRC service.
                                                         keeps all settings
 
 SKIFF_* and K3S_* variables are saved for the service in a file that only root can
-read. Passing any of them, or any flag, replaces all previously saved settings.
+read. A later run keeps the role and the saved settings that it does not give again.
+To change the role, pass server or agent; the other role's service is then removed.
 HTTP_PROXY, HTTPS_PROXY, NO_PROXY and CONTAINERD_* are saved along with them.
 K3s's INSTALL_K3S_* variables count as those below, or are named as having no effect.
 
@@ -35,6 +36,7 @@ INSTALL_SKIFF_SHA256        the checksum of the archive or binary; by default re
                             from sha256sum-<arch>.txt or <URL>.sha256
 INSTALL_SKIFF_SKIP_DOWNLOAD true: use the installed binary
 INSTALL_SKIFF_EXEC          server or agent and flags, as one string
+INSTALL_SKIFF_REPLACE       true: drop the saved flags and variables
 INSTALL_SKIFF_NAME          name the service skiff-<name>, not skiff or skiff-agent
 INSTALL_SKIFF_TYPE          type of the systemd service (notify)
 INSTALL_SKIFF_BIN_DIR       for the binary and scripts (/usr/local/bin)
@@ -55,7 +57,7 @@ TEXT
 }
 
 KNOWN="BINARY ARTIFACT_URL SHA256 SKIP_DOWNLOAD EXEC NAME TYPE BIN_DIR BIN_DIR_READ_ONLY SYSTEMD_DIR SYMLINK
-    SKIP_ENABLE SKIP_START FORCE_RESTART RUNTIME_DIR SKIP_RUNTIME ARCHIVE MIRROR VERSION"
+    SKIP_ENABLE SKIP_START FORCE_RESTART RUNTIME_DIR SKIP_RUNTIME ARCHIVE MIRROR VERSION REPLACE"
 # Through this link the programs of a release find their libraries.
 LIBRARIES_LINK=/var/lib/skiff-libraries
 PACKAGE_UNIT=/usr/lib/systemd/system/skiff.service
@@ -77,7 +79,7 @@ die() {
 variables() { env | sed -n "s/^\($1[A-Za-z0-9_]*\)=.*/\1/p" | sort -u; }
 # Those that configure the service.
 settings() { variables SKIFF_ && variables K3S_; }
-# Those that are saved for it. Many shells always have a proxy, so that alone replaces no settings.
+# Those that are saved for it. Many shells always have a proxy, so that alone changes no settings.
 saved_variables() { settings && variables CONTAINERD_ && { variables '[HhNn]' | grep -Eix '(https?|no)_proxy' || true; }; }
 value() { eval "printf '%s' \"\${$1-}\""; }
 # Whether a variable INSTALL_SKIFF_<name> is true.
@@ -117,7 +119,7 @@ check_variables() {
         for name in $KNOWN; do [ "$variable" != "INSTALL_SKIFF_$name" ] || found=true; done
         $found || die "unknown variable $variable; --help lists the variables"
     done
-    for name in SKIP_DOWNLOAD BIN_DIR_READ_ONLY SKIP_ENABLE SKIP_START FORCE_RESTART SKIP_RUNTIME; do
+    for name in SKIP_DOWNLOAD BIN_DIR_READ_ONLY SKIP_ENABLE SKIP_START FORCE_RESTART SKIP_RUNTIME REPLACE; do
         asked "$name" || true
     done
     if [ -n "${INSTALL_SKIFF_RUNTIME_DIR:-}" ]; then
@@ -162,7 +164,7 @@ split() {
     esac
 }
 
-# Sets COMMAND (server or agent) and FLAGS, a line each.
+# Sets COMMAND (server, agent or nothing) and FLAGS, a line each.
 choose_command() {
     FLAGS=$(split "${INSTALL_SKIFF_EXEC:-}")
     # The command may follow flags that a variable holds.
@@ -184,10 +186,7 @@ choose_command() {
             FLAGS=${FLAGS#"$COMMAND"}
             FLAGS=${FLAGS#"$NEWLINE"}
             ;;
-        -* | '')
-            COMMAND=server
-            [ -z "${SKIFF_URL:-}${K3S_URL:-}" ] || COMMAND=agent
-            ;;
+        -* | '') COMMAND= ;;
         *) die "${FLAGS%%"$NEWLINE"*}: only server and agent can be installed as a service; flags must start with -" ;;
     esac
 }
@@ -196,7 +195,7 @@ choose_command() {
 given() {
     for setting in "$@"; do
         suffix=$(printf '%s' "$setting" | tr 'a-z-' 'A-Z_')
-        [ -z "$(value "SKIFF_$suffix")$(value "K3S_$suffix")" ] || return 0
+        ! printf '%s\n' "$VARIABLES" | grep -Eq "^(SKIFF|K3S)_$suffix=\"?[^\"]" || return 0
         ! printf '%s\n' "$FLAGS" | grep -q "^--*$setting\(=.*\)\{0,1\}\$" || return 0
         ! cat "$CONFIG_DIR/config.yaml" "$CONFIG_DIR"/config.yaml.d/*.yaml 2>/dev/null | grep -q "^$setting:" || return 0
     done
@@ -246,6 +245,178 @@ installed() {
 # What a service runs: the folder of its binary, and what follows the binary, as its unit has it.
 bin_dir_of() { sed -n 's/^ExecStart=\([^ ]*\)\/skiff .*/\1/p; s/^command=\(.*\)\/skiff$/\1/p' "$(unit_of "$1")"; }
 run_line_of() { sed -n 's/^ExecStart=[^ ]* //p; s/^command_args=//p' "$(unit_of "$1")"; }
+role_of() { run_line_of "$1" | sed 's/^[^a-z]*//; s/[^a-z].*//'; }
+is_installed() { installed | grep -qx "$1"; }
+is_enabled() { if [ $INIT = systemd ]; then systemctl is-enabled --quiet "$1"; else [ -e "/etc/runlevels/default/$1" ]; fi; }
+
+# The functions that this script shares with the uninstall script.
+unit_readers() {
+    cat <<'SCRIPT'
+# Removes the quotes and backslashes of a shell or of systemd, and prints a line for each word.
+unquote() { # unquote <characters between words>
+    awk -v between="$1" '{
+        word = quote = ""
+        for (i = 1; i <= length($0); i++) {
+            c = substr($0, i, 1)
+            if (c == "\\" && quote != "\047") word = word substr($0, ++i, 1)
+            else if (c == quote) quote = ""
+            else if (quote == "" && (c == "\"" || c == "\047")) quote = c
+            else if (quote == "" && index(between, c)) { if (word != "") print word; word = "" }
+            else word = word c
+        }
+        if (word != "") print word
+    }'
+}
+# The command line of a unit, a line for each word.
+words_of() {
+    if [ $INIT = systemd ]; then
+        awk '{ if (sub(/\\$/, " ")) printf "%s", $0; else print }' "$1" | sed -n 's/%%/%/g; s/\$\$/$/g; s/^ExecStart=//p'
+    else
+        sed -n 's/^command_args=//p' "$1" | unquote ''
+    fi | unquote ' \t'
+}
+SCRIPT
+}
+eval "$(unit_readers)"
+flags_of() { words_of "$(unit_of "$1")" | awk 'found; /^(server|agent)$/ { found = 1 }'; }
+variables_of() { cat "$(environment_of "$1")" 2>/dev/null || true; }
+
+# The config files and the input, as a lower-case line for each setting.
+normalized_settings() {
+    { awk 1 "$CONFIG_DIR/config.yaml" || true; awk 1 "$CONFIG_DIR"/config.yaml.d/*.yaml || true; cat; } 2>/dev/null |
+        grep -v '^ *#' | tr -d "\"'\\\\" | sed 's/: */=/' | tr ' ' '\n' | tr 'A-Z_' 'a-z-'
+}
+settings_of() { variables_of "$1" && flags_of "$1"; }
+# Whether a server with the settings of the input runs no kubelet.
+disables_agent() { normalized_settings | grep -E '^(--?|skiff-)?disable-agent(=|$)' | tail -n 1 | grep -Eq '(agent|=true|=1)$'; }
+# The services of the other role that run a kubelet, unless this one, whose settings are the input, runs none.
+rivals() { # rivals <name> <role>
+    if disables_agent && [ "$2" = server ]; then return 0; fi
+    for other in $(installed); do
+        if [ "$other" = "$1" ] || [ "$(role_of "$other")" = "$2" ]; then continue; fi
+        if [ "$2" = server ] || ! settings_of "$other" | disables_agent; then echo "$other"; fi
+    done
+}
+
+# --- running again
+
+# Sets SERVICE, and COMMAND if none was given: an installed service keeps its role.
+choose_service() { # choose_service <the installed services that this run may mean>
+    SERVICE=${INSTALL_SKIFF_NAME:+skiff-$INSTALL_SKIFF_NAME}
+    if [ -z "$COMMAND" ]; then
+        COMMAND=server
+        [ -z "${SKIFF_URL:-}${K3S_URL:-}" ] || COMMAND=agent
+        case "$1" in
+            '') ;;
+            *"$NEWLINE"*) die "several services are installed ($(echo "$1" | xargs)): pass server or agent, or set INSTALL_SKIFF_NAME" ;;
+            *)
+                SERVICE=$1 COMMAND=$(role_of "$1")
+                say "$SERVICE keeps the role $COMMAND; to change that, pass server or agent"
+                ;;
+        esac
+    fi
+    if [ "$COMMAND" = server ]; then SERVICE=${SERVICE:-skiff}; else SERVICE=${SERVICE:-skiff-agent}; fi
+}
+
+# Merges a service's settings with VARIABLES and FLAGS. Prints a line for each variable and each word of the flags, and
+# for the name of each saved setting that is kept or dropped. The binary's help has the flags' types and aliases.
+merged_settings() { # merged_settings <service>
+    {
+        "$NEW" "$(role_of "$1")" --help | sed 's/^/old help /'
+        "$NEW" "$COMMAND" --help | sed 's/^/new help /'
+        variables_of "$1" | awk '{ print "old variable " $0 }'
+        flags_of "$1" | sed 's/^/old flag /'
+        printf '%s\n' "$VARIABLES" | sed 's/^/new variable /'
+        printf '%s\n' "$FLAGS" | sed 's/^/new flag /'
+    } | awk -v replace="${INSTALL_SKIFF_REPLACE:-}" '
+        function setting(i,    key) {
+            key = name[i]
+            if (sub(/^(--?|SKIFF_|K3S_)/, "", key)) { key = tolower(key); gsub(/_/, "-", key) }
+            if (key in alias) key = alias[key]
+            sub(/token-file$/, "token", key)
+            return key
+        }
+        # Of a flag that accumulates, only the entry with the same key is replaced.
+        function entry(i,    key) {
+            key = value[i]; sub(/^-*/, "", key); sub(/=.*/, "", key)
+            return key
+        }
+        function replaces(new, old) {
+            if (setting(new) != setting(old)) return 0
+            if (kind[new] kind[old] != "flagflag" || setting(new) !~ /^(disable|tls-san|node-label|node-taint|.*-arg)$/) return 1
+            return entry(new) == entry(old)
+        }
+        { text = substr($0, length($1 $2) + 3) }
+        text == "" { next }
+        $2 == "help" {
+            if (text ~ /^  --/) { flag = substr($3, 3); type[flag] = $4; known[$1, flag] = 1 }
+            else if (match(text, /\(also --[^)]*\)/))
+                for (n = split(substr(text, RSTART + 8, RLENGTH - 9), names, ", --"); n > 0; n--) alias[names[n]] = flag
+            next
+        }
+        awaited == $1 $2 && (setting(count) in type || text !~ /^-/) {
+            value[count] = text; lines[count] = lines[count] "\nflag " text; awaited = ""
+            next
+        }
+        {
+            age[++count] = $1; kind[count] = $2; lines[count] = $2 " " text; awaited = ""
+            name[count] = text; sub(/=.*/, "", name[count]); value[count] = substr(text, length(name[count]) + 2)
+            if ($2 == "flag" && text !~ /=/ && !(setting(count) in type && type[setting(count)] == "BOOL")) awaited = $1 $2
+        }
+        END {
+            for (i = 1; i <= count; i++) {
+                if (age[i] == "new") { if (!(i in printed)) print lines[i]; continue }
+                key = setting(i); fate = "kept"
+                is_of_old_role = (("old", key) in known) && !(("new", key) in known)
+                if (replace == "true" || is_of_old_role || key ~ /^cluster-reset/) fate = "dropped"
+                for (j = i + 1; j <= count && fate != "same"; j++) {
+                    if (age[j] != "new" || !replaces(j, i)) continue
+                    fate = name[j] == name[i] ? "changed" : "dropped"
+                    # It keeps its place, so that the same run again restarts nothing.
+                    if (replace != "true" && lines[j] == lines[i]) { fate = "same"; printed[j] = 1 }
+                }
+                if (fate == "kept" || fate == "same") print lines[i]
+                if (name[i] ~ /^[-A-Za-z0-9_]+$/ && lines[i] ~ /^flag -|=/) print fate, name[i]
+            }
+        }'
+}
+merged() { printf '%s\n' "$MERGED" | sed -n "s/^$1 //p"; }
+new_rivals() { printf '%s\n' "$VARIABLES" "$FLAGS" | rivals "$SERVICE" "$COMMAND"; }
+
+# Adds the saved settings to VARIABLES and FLAGS, and sets RETIRED to the service that this one replaces.
+inherit_settings() {
+    MERGED='' FORMER=$SERVICE
+    is_installed "$FORMER" || FORMER=$(new_rivals | head -n 1)
+    if [ -n "$FORMER" ]; then
+        MERGED=$(merged_settings "$FORMER")
+        VARIABLES=$(merged variable) FLAGS=$(merged flag)
+    fi
+    RETIRED=$(new_rivals)
+    case "$RETIRED" in
+        *"$NEWLINE"*) die "only one role can run the kubelet: first uninstall $(echo "$RETIRED" | xargs)" ;;
+    esac
+}
+
+# Removes a service, and leaves its data and pods to its successor.
+retire() { # retire <name>
+    if [ $INIT = systemd ]; then
+        [ ! -d /run/systemd/system ] || systemctl stop "$1"
+        systemctl disable "$1"
+    else
+        ! rc-service "$1" status >/dev/null 2>&1 || rc-service "$1" stop
+        ! is_enabled "$1" || rc-update del "$1" default
+        rm -f "/etc/logrotate.d/$1"
+    fi
+    rm -f "$(unit_of "$1")" "$(environment_of "$1")" "$SCRIPT_DIR/$1-uninstall.sh"
+    say "$SERVICE replaces $1, and keeps its data and pods"
+    for file in "/etc/default/$1" "/etc/sysconfig/$1" "/etc/conf.d/$1" "$(unit_of "$1").d"; do
+        [ ! -e "$file" ] || say "$file does not apply to $SERVICE; rename it if it should"
+    done
+    case $COMMAND in
+        server) say "a server joins with the server token; an agent or bootstrap token is refused" ;;
+        agent) say "unless this server was removed already, run on another: skiff node delete NAME; then restart $SERVICE" ;;
+    esac
+}
 
 # --- the binary
 
@@ -422,9 +593,8 @@ install_links() {
 
 # Whether a service starts containerd, by what was written for it.
 needs_runtime() { # needs_runtime <name>
-    ! cat "$(unit_of "$1")" "$(environment_of "$1")" "$CONFIG_DIR/config.yaml" "$CONFIG_DIR"/config.yaml.d/*.yaml \
-        2>/dev/null | grep -v '^ *#' | tr -d "\"'\\\\" | sed 's/: */=/' | tr ' ' '\n' | tr 'A-Z_' 'a-z-' |
-        grep -Eq '^(--?|skiff-)?(disable-agent(=true|=1)?$|container-runtime-endpoint($|=.))'
+    ! settings_of "$1" | disables_agent &&
+        ! settings_of "$1" | normalized_settings | grep -Eq '^(--?|skiff-)?container-runtime-endpoint($|=.)'
 }
 
 # Whether skiff will find a program; its own links do not count.
@@ -533,14 +703,6 @@ environment() {
     for variable in $(saved_variables); do
         printf '%s="%s"\n' "$variable" "$(value "$variable" | sed 's/[\\"`$]/\\&/g')"
     done
-}
-
-# Names the variables that a service has, and that this run does not give again.
-name_dropped_variables() { # name_dropped_variables <service>
-    [ -f "$(environment_of "$1")" ] || return 0
-    dropped=$(sed -n 's/^\([A-Za-z_][A-Za-z0-9_]*\)=.*/\1/p' "$(environment_of "$1")" |
-        while read -r variable; do saved_variables | grep -qx "$variable" || printf ' %s' "$variable"; done)
-    [ -z "$dropped" ] || say "the new settings replace all saved ones, so $1 no longer has:$dropped"
 }
 
 # COMMAND and FLAGS as a unit of systemd has them, or as a shell reads them.
@@ -891,7 +1053,7 @@ SCRIPT
 
 # What a server and an agent write into their folders.
 SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json
-    crashes.json'
+    crashes.json cluster.json'
 AGENT_FILES='cni containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
     service-ports-ip.json service-ports-ip.new service-ports-ip6.json service-ports-ip6.new
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key
@@ -927,30 +1089,14 @@ remove_from() { # remove_from <folder> <file> <more files>
     rmdir "$1" 2>/dev/null || echo "skiff: keeping the rest of $1"
 }
 
-# Removes the quotes and backslashes of a shell or of systemd, and prints a line for each word.
-unquote() { # unquote <characters between words>
-    awk -v between="$1" '{
-        word = quote = ""
-        for (i = 1; i <= length($0); i++) {
-            c = substr($0, i, 1)
-            if (c == "\\" && quote != "\047") word = word substr($0, ++i, 1)
-            else if (c == quote) quote = ""
-            else if (quote == "" && (c == "\"" || c == "\047")) quote = c
-            else if (quote == "" && index(between, c)) { if (word != "") print word; word = "" }
-            else word = word c
-        }
-        if (word != "") print word
-    }'
-}
+SCRIPT
+    unit_readers
+    cat <<'SCRIPT'
 # The values of one of the service's variables.
 saved() { grep -hs "^$1=" "/etc/default/$NAME" "/etc/sysconfig/$NAME" "$ENVIRONMENT" | cut -d = -f 2- | unquote '\r'; }
 # The values of one of its flags.
 flag() { # flag <names, with | between them>
-    if [ $INIT = systemd ]; then
-        awk '{ if (sub(/\\$/, " ")) printf "%s", $0; else print }' "$UNIT" | sed -n 's/%%/%/g; s/\$\$/$/g; s/^ExecStart=//p'
-    else
-        sed -n 's/^command_args=//p' "$UNIT" | unquote ''
-    fi | unquote ' \t' | awk -v flag="^--?($1)" '
+    words_of "$UNIT" | awk -v flag="^--?($1)" '
         is_value || sub(flag "=", "") { print; is_value = 0; next }
         { is_value = ($0 ~ (flag "$")) }'
 }
@@ -1034,6 +1180,7 @@ else
     remove /etc/skiff
 fi
 for node in /etc/skiff/node "${data:-/var/lib/skiff}/node"; do
+    rm -f "$node/data-disk.json"
     [ ! -f "$node/password" ] || echo "skiff: keeping the node password in $node, with which this node can join again"
 done
 remove /var/lib/skiff "$SCRIPTS/skiff-killall.sh" "$SCRIPTS/$NAME-uninstall.sh"
@@ -1105,28 +1252,38 @@ upgrade() { # upgrade <name>...
         say "$name keeps its settings"
         install_runtime "$name"
         install_links
+        rival=$(settings_of "$name" | rivals "$name" "$(role_of "$name")" | xargs)
+        if [ -n "$rival" ]; then
+            say "$name and $rival compete for the kubelet; run this again with server or agent to keep only that role"
+            is_enabled "$name" || continue
+        fi
         start_$INIT "$name"
     done
 }
 
 install() {
-    choose_command "$@"
-    check_settings
+    VARIABLES=$(environment)
     find_binary
     check_flags
-    name=skiff
-    [ "$COMMAND" = server ] || name=skiff-$COMMAND
-    [ -z "${INSTALL_SKIFF_NAME:-}" ] || name=skiff-$INSTALL_SKIFF_NAME
+    inherit_settings
+    check_settings
+    kept_names=$(merged kept | uniq | xargs) dropped_names=$(merged dropped | uniq | xargs) type=''
+    if [ -n "$kept_names" ]; then
+        say "$SERVICE keeps, unless INSTALL_SKIFF_REPLACE=true: $kept_names"
+        check_flags
+    fi
+    [ -z "$dropped_names" ] || say "$SERVICE no longer has: $dropped_names"
+    [ -z "$FORMER" ] || asked REPLACE || type=$(sed -n 's/^Type=//p' "$(unit_of "$FORMER")")
     install_binary
-    write_scripts "$name"
+    write_scripts "$SERVICE"
     CHANGED=$BINARY_CHANGED
-    write_service "$name" "$(run_line)" "${INSTALL_SKIFF_TYPE:-notify}"
     [ -d "$CONFIG_DIR" ] || mkdir -m 755 "$CONFIG_DIR"
-    name_dropped_variables "$name"
-    put "$(environment_of "$name")" 600 "$(environment)"
-    install_runtime "$name"
+    put "$(environment_of "$SERVICE")" 600 "$VARIABLES"
+    write_service "$SERVICE" "$(run_line)" "${INSTALL_SKIFF_TYPE:-${type:-notify}}"
+    install_runtime "$SERVICE"
     install_links
-    start_$INIT "$name"
+    [ -z "$RETIRED" ] || retire "$RETIRED"
+    start_$INIT "$SERVICE"
 }
 
 choose_bin_dir() {
@@ -1160,11 +1317,13 @@ main() {
     if [ -n "${INSTALL_SKIFF_NAME:-}" ]; then
         kept=$(printf '%s\n' "$kept" | grep -x "skiff-$INSTALL_SKIFF_NAME" || true)
     fi
-    if [ $# = 0 ] && [ -n "$kept" ] && [ -z "${INSTALL_SKIFF_EXEC:-}$(settings)" ]; then
+    if [ $# = 0 ] && [ -n "$kept" ] && [ -z "${INSTALL_SKIFF_EXEC:-}$(settings)" ] && ! asked REPLACE; then
         # shellcheck disable=SC2086 # an argument for each
         upgrade $kept
     else
-        install "$@"
+        choose_command "$@"
+        choose_service "$kept"
+        install
     fi
 }
 

@@ -19,7 +19,7 @@ die() {
     exit 1
 }
 
-# Without the pod's variables: install.sh would replace the host's settings by any SKIFF_* among them.
+# Without the pod's variables: install.sh would add any SKIFF_* among them to the host's settings.
 on_host() { env -i /bin/chroot $HOST /usr/bin/env PATH=$HOST_PATH SYSTEMD_IGNORE_CHROOT=1 "$@"; }
 version_of() { "$@" --version | sed -n 's/^Skiff Version: //p'; }
 

@@ -45,13 +45,15 @@ fn a_server_is_installed_changed_upgraded_and_removed_without_a_trace() {
     machine.install("INSTALL_SKIFF_FORCE_RESTART=true", "").ok();
     assert!(machine.asked().ends_with("systemctl restart skiff\n"));
 
-    // Another binary keeps the settings; others replace them all.
+    // Another binary keeps the settings; INSTALL_SKIFF_REPLACE drops them all.
     machine.sh("cp /srv/skiff /srv/new; echo >>/srv/new").ok();
     machine.install("INSTALL_SKIFF_BINARY=/srv/new", "").ok();
     assert!(machine.asked().ends_with("systemctl restart skiff\n"));
     assert_eq!(machine.read(UNIT), unit);
     assert!(machine.read(&variables).contains("SKIFF_NODE_NAME"));
-    machine.install("INSTALL_SKIFF_SKIP_START=true INSTALL_SKIFF_EXEC='--debug'", "").ok();
+    machine
+        .install("INSTALL_SKIFF_REPLACE=true INSTALL_SKIFF_SKIP_START=true INSTALL_SKIFF_EXEC='--debug'", "")
+        .ok();
     assert_eq!(machine.asked(), "systemctl daemon-reload\nsystemctl enable skiff\n");
     assert_eq!(
         lines(&machine.read(UNIT), "ExecStart="),
@@ -82,7 +84,7 @@ fn a_url_makes_it_an_agent_and_openrc_gets_a_script() {
     assert_eq!(told, wanted);
 
     // A server beside it; the first one that goes leaves what both need.
-    let said = machine.install("", "server --agent-token x").ok();
+    let said = machine.install("", "server --disable-agent --agent-token x").ok();
     assert!(said.contains("service flags are visible to all users"), "{said}");
     machine.sh("skiff-agent-uninstall.sh").ok();
     let asked = machine.asked();
@@ -185,10 +187,53 @@ fn new_settings_name_the_variables_that_they_drop() {
     machine
         .install(&format!("SKIFF_URL=https://a:6443 SKIFF_TOKEN={TOKEN} SKIFF_NODE_NAME=a"), "server")
         .ok();
-    let said = machine.install("SKIFF_NODE_NAME=b", "server --token-file /not/yet").ok();
+    let said =
+        machine.install("INSTALL_SKIFF_REPLACE=true SKIFF_NODE_NAME=b", "server --token-file /not/yet").ok();
     assert!(said.contains("skiff no longer has: SKIFF_TOKEN SKIFF_URL\n") && !said.contains(TOKEN), "{said}");
     let said = machine.install("SKIFF_NODE_NAME=c", "server").ok();
     assert!(!said.contains("no longer has"), "{said}");
+}
+
+#[test]
+fn another_run_keeps_the_role_and_the_settings_and_a_new_role_replaces_the_service() {
+    for (init, unit, variables) in [
+        (Init::Systemd, "/etc/systemd/system/NAME.service", "/etc/systemd/system/NAME.service.env"),
+        (Init::OpenRc, "/etc/init.d/NAME", "/etc/skiff/NAME.env"),
+    ] {
+        let machine = Machine::new(init);
+        let install = |variables: &str, arguments: &str| {
+            let in_place = "INSTALL_SKIFF_BIN_DIR=/srv INSTALL_SKIFF_BIN_DIR_READ_ONLY=true";
+            machine.install(&format!("{in_place} {variables}"), arguments).ok()
+        };
+        let has = |name: &str, line: &str, saved: &str| {
+            let read = |path: &str| machine.read(&path.replace("NAME", name)).replace(['"', '\'', '\\'], "");
+            assert!(read(unit).lines().any(|own| own.ends_with(line)), "{}", read(unit));
+            assert_eq!(read(variables).trim().replace('\n', " "), saved);
+            let other = if name == "skiff" { "skiff-agent" } else { "skiff" };
+            assert!(!machine.path(&unit.replace("NAME", other)).exists());
+        };
+        std::fs::write(machine.path("/srv/running"), "").unwrap();
+        install("K3S_URL=https://a:6443 no_proxy=x", "-t old --debug --node-ip 10.0.0.1 --node-label a=1");
+        let said = install(&format!("SKIFF_TOKEN={TOKEN}"), "");
+        assert!(said.contains("no longer has: -t\n") && !said.contains(TOKEN), "{said}");
+        install("", "--kubelet-arg --v=2 --node-label b=1 --node-ip=10.0.0.2");
+        install("", "--node-label=b=2");
+        let flags = "--debug --node-label a=1 --kubelet-arg --v=2 --node-ip=10.0.0.2 --node-label=b=2";
+        let saved = format!("no_proxy=x SKIFF_TOKEN={TOKEN}");
+        has("skiff-agent", &format!("agent {flags}"), &format!("K3S_URL=https://a:6443 {saved}"));
+
+        install("SKIFF_TLS_SAN=api", "server --disable traefik");
+        assert!(machine.asked().lines().any(|line| line.contains("stop") && line.contains("skiff-agent")));
+        install("SKIFF_URL=https://b:6443", "--disable servicelb");
+        let line = format!("server {flags} --disable traefik --disable servicelb");
+        has("skiff", &line, &format!("{saved} SKIFF_TLS_SAN=api SKIFF_URL=https://b:6443"));
+        install("", "agent");
+        has("skiff-agent", &format!("agent {flags}"), &format!("{saved} SKIFF_URL=https://b:6443"));
+
+        install(r#"SKIFF_NODE_NAME='"$a" \b'"#, r#"--data-dir '/it'\''s  "100%" $HOME\x'"#);
+        let said = install("no_proxy=x", "--debug");
+        assert!(said.contains("nothing has changed"), "{said}");
+    }
 }
 
 #[test]
@@ -364,8 +409,9 @@ fn proxy_variables_are_saved_and_do_not_make_an_upgrade_replace_the_settings() {
 #[test]
 fn uninstalling_keeps_the_node_password_and_no_other_setting() {
     let kept = "/etc/skiff/node/id /etc/skiff/node/password";
-    let script =
-        format!("put {kept} /etc/skiff/config.yaml /etc/skiff/.token; skiff-uninstall.sh; list /etc/skiff");
+    let script = format!(
+        "put {kept} /etc/skiff/node/data-disk.json /etc/skiff/config.yaml /etc/skiff/.token; skiff-uninstall.sh; list /etc/skiff"
+    );
     assert_eq!(after_install("", &script), kept);
 }
 

@@ -31,7 +31,7 @@ fn only_missing_packages_are_installed_and_a_failure_does_not_stop_the_install()
         ("INSTALL_SKIFF_SKIP_RUNTIME=true", "server"),
         ("SKIFF_DISABLE_AGENT=true", "server"),
         ("", "server --disable-agent"),
-        ("", "server --container-runtime-endpoint unix:///run/crio.sock"),
+        ("INSTALL_SKIFF_REPLACE=true", "server --container-runtime-endpoint unix:///run/crio.sock"),
         // An upgrade, which keeps that flag.
         ("", ""),
     ] {
@@ -41,7 +41,7 @@ fn only_missing_packages_are_installed_and_a_failure_does_not_stop_the_install()
     }
 
     std::fs::write(machine.path("/srv/offline"), "").unwrap();
-    let said = machine.install("", "server --disable-agent=false").ok();
+    let said = machine.install("INSTALL_SKIFF_REPLACE=true", "server --disable-agent=false").ok();
     assert!(said.contains("could not be installed: containerd containernetworking-plugins"), "{said}");
     assert!(machine.asked().ends_with("systemctl restart skiff\n"));
 }

@@ -52,6 +52,8 @@
       printf 'overlay\nbr_netfilter\n' > /etc/modules-load.d/skiff.conf
       export INSTALL_SKIFF_SKIP_START=true INSTALL_SKIFF_VERSION={{ skiff_settings.version | quote }}
       export INSTALL_SKIFF_{{ 'SKIP_DOWNLOAD=true' if skiff_release == skiff_host.release else 'ARCHIVE=./' ~ skiff_archive }}
+      # The inventory has all settings. The script of an earlier release always replaces them.
+      if grep -q INSTALL_SKIFF_REPLACE install.sh; then export INSTALL_SKIFF_REPLACE=true; fi
       sh ./install.sh "$@" < /dev/null
       echo {{ skiff_release | quote }} > release
       rm -f {{ skiff_archive }} {{ skiff_sums }}
