@@ -1,4 +1,5 @@
-//! The history of cluster IDs: which clusters this one has replaced. K3s has no counterpart.
+//! The history of etcd cluster IDs: which clusters this one has replaced. It serves releases and data without an
+//! [identity](crate::identity). K3s has no counterpart.
 //!
 //! A cluster that is reset or restored continues under a new ID. Its data still names the old one, in a
 //! record that the first start under the new ID updates. A server with data of the old cluster fetches that
@@ -144,10 +145,14 @@ pub async fn record(records: &Records, current: u64, before: &[u64]) -> Result<(
 
 /// Fetches a server's cluster history; `None` if it does not respond or has a different CA than this server.
 pub async fn fetch(server: &ServerUrl, pki: &Pki) -> Option<ClusterHistory> {
-    let key = proof_key(pki).ok()?;
+    fetch_with(server, &proof_key(pki).ok()?).await
+}
+
+/// The same with the key of any CA.
+pub(crate) async fn fetch_with(server: &ServerUrl, key: &hmac::Key) -> Option<ClusterHistory> {
     let path = format!("{}{ROUTE}", skiff_token::wire::PREFIX);
     let reply = tokio::time::timeout(REQUEST_TIMEOUT, ask_anybody(server, &path)).await.ok()?.ok()?;
-    ClusterHistory::verify(&reply.body, &key)
+    ClusterHistory::verify(&reply.body, key)
 }
 
 #[cfg(test)]

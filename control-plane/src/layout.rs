@@ -152,4 +152,11 @@ impl Layout {
     pub fn node_id(&self) -> PathBuf {
         self.server.join("node-id")
     }
+
+    /// The record of a `skiff agent`'s join, if an agent was the last to run this machine's node.
+    #[must_use]
+    pub fn agent_join(&self) -> Option<PathBuf> {
+        let dir = self.server().with_file_name("agent");
+        Some(dir.join("joined.json")).filter(|joined| joined.exists() && !dir.join("embedded").exists())
+    }
 }

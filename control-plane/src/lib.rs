@@ -8,6 +8,7 @@
 //! * [`join`], [`etcd`], [`startup`]: joining a cluster, the etcd member or client, and the steps of a start.
 //! * [`supervisor`], [`tunnels`]: the HTTPS API for servers, agents and the CLI, and the agent tunnels.
 //! * [`maintenance`], [`snapshots`]: background tasks, and scheduled and on-demand snapshots.
+//! * [`identity`]: the cluster's ID and epoch, and the checks of them.
 //! * [`reset`], [`replacement`], [`cluster_history`]: cluster reset and restore, and how the other servers
 //!   detect it.
 //! * [`k3s_datastore`]: refuses a database of K3s.
@@ -27,6 +28,7 @@ pub mod fallback_address;
 #[cfg(test)]
 mod faulty;
 pub mod files;
+pub mod identity;
 pub mod join;
 pub mod k3s_datastore;
 pub mod kubeconfig;

@@ -7,7 +7,7 @@
 //! aside and joins the new cluster; otherwise it explains how.
 //!
 //! Only a response signed with the same CA key is trusted ([`crate::cluster_history`]), and only if it names
-//! this very cluster. A server that is already serving is never stopped.
+//! this very cluster. These probes are for data that [`crate::identity`] does not cover; [`leave`] serves both.
 
 use std::sync::Arc;
 use std::time::Duration;

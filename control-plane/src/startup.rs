@@ -9,8 +9,12 @@ use std::time::{Duration, SystemTime};
 use skiff_health::{Area, Probe};
 use skiff_kube::clock::JumpDetector;
 use skiff_raft::Node;
+use skiff_store::Store;
+use tokio::time::Instant;
 
 use crate::bootstrap::{BootstrapConfig, BootstrapData, BootstrapError, reconcile};
+use crate::etcd::member;
+use crate::join::ServerUrl;
 use crate::layout::Layout;
 use crate::pki::{Pki, clock};
 use crate::records::Records;
@@ -18,8 +22,13 @@ use crate::supervisor::{Role, announce};
 use crate::{cluster_history, files};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// While the datastore is unavailable, one attempt in this many logs a warning.
-const WARN_EVERY: u32 = 100;
+/// How long the datastore may be unavailable before a warning, and the time between two warnings.
+const FIRST_WARNING: Duration = Duration::from_secs(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
+/// Between two searches for members.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+const LEADERLESS_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const DNS_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Generates the CAs and certificates that are missing or due for renewal.
 ///
@@ -105,6 +114,33 @@ pub async fn update_peer_url(node: Arc<Node>, url: String) {
     }
 }
 
+/// Searches for the members that do not respond, also at `server`, until dropped. `url` is this member's peer URL.
+pub async fn find_members(node: Arc<Node>, url: String, server: Option<ServerUrl>) {
+    let mut warn_at = Instant::now() + FIRST_WARNING;
+    loop {
+        let missing = node.find_members(&url, peer_urls_of(server.as_ref())).await;
+        let has_leader = *node.leader().borrow() != 0;
+        if has_leader || missing.is_empty() {
+            warn_at = Instant::now() + FIRST_WARNING;
+        } else if Instant::now() >= warn_at {
+            let missing: Vec<String> = missing
+                .iter()
+                .map(|member| format!("{}={}", member.name, member.peer_ur_ls.join(",")))
+                .collect();
+            tracing::warn!(unreachable = missing.join(","), "etcd has no leader. {QUORUM_REMEDY}");
+            warn_at = Instant::now() + WARN_INTERVAL;
+        }
+        tokio::time::sleep(if has_leader { SEARCH_INTERVAL } else { LEADERLESS_SEARCH_INTERVAL }).await;
+    }
+}
+
+/// By address, since a peer certificate lacks the names of `--tls-san`.
+async fn peer_urls_of(server: Option<&ServerUrl>) -> Vec<String> {
+    let Some(server) = server else { return Vec::new() };
+    let resolved = tokio::time::timeout(DNS_TIMEOUT, tokio::net::lookup_host((server.host(), 0))).await;
+    resolved.into_iter().flatten().flatten().map(|address| member::peer_url(address.ip())).collect()
+}
+
 /// Reconciles the state that servers share, as soon as the datastore responds.
 ///
 /// # Errors
@@ -119,6 +155,10 @@ pub async fn bootstrap(
 
 /// What a server of the embedded datastore advises while it waits.
 pub const QUORUM_ADVICE: &str = "a quorum of etcd members must be up";
+/// The ways back to a quorum.
+pub const QUORUM_REMEDY: &str = "Start or reconnect the other servers. If their addresses have changed, restart them with \
+    --server set to the new address of one, not to a virtual address. If most are gone for good, stop the rest and run \
+    on one: skiff server --cluster-reset";
 
 /// Like [`bootstrap`], with the advice to log while the datastore does not respond.
 ///
@@ -130,17 +170,25 @@ pub async fn bootstrap_advising(
     config: &BootstrapConfig,
     advice: &str,
 ) -> Result<BootstrapData, String> {
-    let mut attempts = 0_u32;
+    wait_for_datastore(advice, || reconcile(records, pki, config)).await
+}
+
+/// Repeats `attempt` while the datastore is unavailable, and logs `advice`.
+pub(crate) async fn wait_for_datastore<T, F>(advice: &str, attempt: impl Fn() -> F) -> Result<T, String>
+where
+    F: Future<Output = Result<T, BootstrapError>>,
+{
+    let mut warn_at = Instant::now() + FIRST_WARNING;
     loop {
-        match reconcile(records, pki, config).await {
+        match attempt().await {
             Ok(data) => return Ok(data),
             Err(BootstrapError::Refused(problem)) => return Err(problem),
-            Err(BootstrapError::Later(problem)) if attempts.is_multiple_of(WARN_EVERY) && attempts > 0 => {
+            Err(BootstrapError::Later(problem)) if Instant::now() >= warn_at => {
+                warn_at = Instant::now() + WARN_INTERVAL;
                 tracing::warn!(problem, "waiting for the datastore: {advice}");
             }
             Err(BootstrapError::Later(problem)) => tracing::debug!(problem, "waiting for the datastore"),
         }
-        attempts = attempts.saturating_add(1);
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -9,7 +9,7 @@ mod redacted;
 use std::process::ExitCode;
 
 use self::config::Config;
-pub(crate) use self::node_flags::node_options;
+pub(crate) use self::node_flags::{NODE_DIR, node_options};
 use crate::cli::agent::AGENT;
 use crate::cli::{Settings, daemon, help};
 use crate::process;

@@ -18,7 +18,7 @@ use crate::server::config::addresses;
 
 /// Where a node's password and ID are with the default data directory: outside of it, so that they outlive
 /// it.
-const NODE_DIR: &str = "/etc/skiff/node";
+pub(crate) const NODE_DIR: &str = "/etc/skiff/node";
 /// K3s allows them for the pods of its load balancer, and VPN charts have come to rely on that.
 const FORWARDING_SYSCTLS: [&str; 2] = ["net.ipv4.ip_forward", "net.ipv6.conf.all.forwarding"];
 const CREDENTIAL_PROVIDER: [&str; 2] =

@@ -10,6 +10,7 @@ use skiff_agent::balancer::BalancerOptions;
 use skiff_agent::join::{Identity, JoinOptions, Node};
 use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::files;
+use skiff_control_plane::layout::Layout;
 use skiff_files::try_blocking;
 use skiff_node::connection;
 use skiff_node::{Fault, Joined, ManagedRuntime, Options, keep_running};
@@ -17,9 +18,10 @@ use skiff_token::Token;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::agent_dir;
 use super::config::Config;
 use super::identity::ServerIdentity;
-use super::node::{claim_agent_dir, own_node};
+use super::node::own_node;
 
 /// The node of a server that is not ready yet.
 #[derive(Default)]
@@ -33,6 +35,7 @@ struct Attempt {
     options: Arc<Options>,
     cluster: NodeSettings,
     node: Node,
+    layout: Layout,
     local: SocketAddr,
     token: Token,
     runtime: ManagedRuntime,
@@ -52,6 +55,7 @@ impl EarlyNode {
                 options,
                 cluster,
                 node,
+                layout: config.layout.clone(),
                 local: config.local_address(),
                 token,
                 runtime: early.runtime.clone(),
@@ -73,8 +77,8 @@ impl EarlyNode {
 
 impl Attempt {
     async fn run(self) -> Result<Infallible, Fault> {
-        let dir = self.options.dir.clone();
-        let _lock = try_blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
+        let (dir, layout) = (self.options.dir.clone(), self.layout.clone());
+        let _lock = try_blocking(move || agent_dir::claim(&dir, &layout)).await.map_err(Fault::Temporary)?;
         let seed = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed)).await.map_err(Fault::Temporary)?;
         let server = connection::join_address(&balancer).map_err(Fault::Temporary)?;

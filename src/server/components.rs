@@ -7,6 +7,7 @@ use skiff_apiserver::ApiServer;
 use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData};
 use skiff_control_plane::etcd::etcdctl;
 use skiff_control_plane::etcd::member::{self, EtcdMember};
+use skiff_control_plane::identity::Guard;
 use skiff_control_plane::join::attempt;
 use skiff_control_plane::maintenance::{self, ApiServerKeys};
 use skiff_control_plane::pki::{Ca, Pki};
@@ -34,13 +35,13 @@ pub(super) async fn start(
     config: &Config,
     identity: &ServerIdentity,
     pki: &Arc<Pki>,
-    data: &Data,
+    (data, guard): (&Data, &Arc<Guard>),
     listener: Listener,
     stop: &Stop,
     ports: &mut JoinSet<()>,
 ) -> Result<(Arc<Supervisor>, Option<Arc<ApiServer>>, LocalHeartbeats), Ended> {
     let records = Records::new(data.store());
-    let bootstrapped = bootstrap(config, identity, pki, data, &records).await?;
+    let bootstrapped = bootstrap(config, identity, pki, data, guard, &records).await?;
     let node = data.node();
     let secrets = Arc::new(SharedSecrets::new(records.clone(), bootstrapped.key, bootstrapped.secrets));
     let supervisor = Supervisor::new(
@@ -53,6 +54,7 @@ pub(super) async fn start(
         env!("CARGO_PKG_VERSION"),
         config.metrics,
     );
+    supervisor.set_guard(guard.clone());
     let _ = supervisor.description.set(describe::server(config, &identity.node));
     if let Data::Sql(store) = data {
         let _ = supervisor.lost_commits.set(store.lost_commits());
@@ -77,12 +79,15 @@ pub(super) async fn start(
     let own = EtcdMember { name: instance.clone(), address: identity.etcd_address };
     let id = node.as_ref().map_or(0, |node| node.id());
     startup::register(&records, &identity.node, &instance, id, &identity.supervisor, config.role).await;
-    let snapshots = SnapshotManager::new(
+    skiff_control_plane::reset::settings::record(&records, &config.layout, &identity.node, &config.recorded)
+        .await;
+    let snapshots = SnapshotManager::with_layout(
         data.store(),
         records,
         supervisor.secrets.clone(),
         &identity.node,
         config.snapshots.clone(),
+        Some(&config.layout),
     )?;
     let _ = supervisor.snapshots.set(snapshots.clone());
     let history = skiff_history::History::install(&supervisor, data.store(), snapshots.clone(), api.as_ref());
@@ -142,12 +147,13 @@ pub(super) async fn start(
     Ok((supervisor, api, heartbeats))
 }
 
-/// Reconciles the files on disk with the bootstrap data, unless the cluster turns out to be replaced.
+/// Reconciles the files on disk with the bootstrap data, if the datastore holds this server's cluster and epoch.
 async fn bootstrap(
     config: &Config,
     identity: &ServerIdentity,
     pki: &Arc<Pki>,
     data: &Data,
+    guard: &Guard,
     records: &Records,
 ) -> Result<BootstrapData, Ended> {
     let saved = token::saved(&config.layout)?;
@@ -157,8 +163,8 @@ async fn bootstrap(
         encrypted: config.encrypts_secrets,
     };
     let advice = describe::outage_advice(config.datastore.as_ref());
-    let reconciling = startup::bootstrap_advising(records, pki, &bootstrap_config, advice);
-    let bootstrapped = match data.node() {
+    let checking = guard.check(records, advice);
+    match data.node().filter(|member| !guard.covers(member.cluster())) {
         Some(member) => {
             let probe = Probe {
                 member: &member,
@@ -168,12 +174,15 @@ async fn bootstrap(
                 records,
                 pki,
             };
-            let bootstrapped = replacement::unless_replaced(reconciling, &probe).await?;
-            startup::record_cluster_id(&config.layout, records, member.cluster()).await?;
-            bootstrapped
+            replacement::unless_replaced(async { Ok(checking.await) }, &probe).await??;
         }
-        None => reconciling.await?,
-    };
+        None => guard.unless_superseded(records, checking).await?,
+    }
+    let bootstrapped = startup::bootstrap_advising(records, pki, &bootstrap_config, advice).await?;
+    guard.commit(records, advice).await?;
+    if let Some(member) = data.node() {
+        startup::record_cluster_id(&config.layout, records, member.cluster()).await?;
+    }
     if identity.is_fallback {
         if data.node().is_none() && config.advertise.is_none() && identity.address.is_loopback() {
             fallback_address::check_loopback(records, &identity.node).await.map_err(Ended::Offline)?;

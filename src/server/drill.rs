@@ -34,7 +34,7 @@ pub(crate) async fn drill(restore: Inherited) -> Result<Value, String> {
     }
     let (identity, new_member) = new_member(&config)?;
     let layout = &config.layout;
-    let repository = snapshots::repository_for(&config.snapshots.places, &config.layout, &request.path)?;
+    let repository = snapshots::repository_for(&config.snapshots.places, layout, &request.path)?;
     let sockets = ScratchDir::new(None).map_err(|error| error.to_string())?;
     let member_config = || settings(&data_dir(layout), sockets.path());
     let mut drill =

@@ -2,7 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use skiff_control_plane::identity::GuardOptions;
+use skiff_control_plane::join::ServerUrl;
 use skiff_control_plane::pki::Names;
+use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::{fallback_address, node_address};
 
 use super::config::{Config, family};
@@ -49,6 +52,21 @@ impl ServerIdentity {
             is_fallback: found.is_none(),
             supervisor,
         })
+    }
+
+    /// What the checks of the cluster's identity need to know of this server.
+    pub(super) fn guard_options(&self, config: &Config) -> GuardOptions {
+        let url = |address: IpAddr, port| ServerUrl::new(&address.to_string(), port);
+        GuardOptions {
+            layout: config.layout.clone(),
+            host_dir: crate::agent::NODE_DIR.into(),
+            datastore: config.datastore.clone(),
+            is_remote: config.role == Role::ControlPlane,
+            url: url(config.advertise.unwrap_or(self.address), config.advertise_port),
+            server: config.server.clone(),
+            vip: config.vip.as_ref().map(|vip| url(vip.ip(), config.listen_port)),
+            accept: config.accept_datastore,
+        }
     }
 
     /// The SANs of this server's certificates.

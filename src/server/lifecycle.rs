@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use skiff_control_plane::etcd::{closing, member, member_health, rejoin};
 use skiff_control_plane::fallback_address::{self, RequiredAddress};
+use skiff_control_plane::identity::{self, Guard};
 use skiff_control_plane::join::{ServerUrl, learners};
 use skiff_control_plane::pki::{Pki, clock};
+use skiff_control_plane::records::Records;
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::{k3s_datastore, kubeconfig, node_address, replacement, reset, startup};
 use skiff_kube::Task;
@@ -31,6 +33,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Ended {
     /// Its cluster was replaced by the cluster of this server.
     Replaced(ServerUrl),
+    /// The same, by a later epoch. With the server that may be joined, and the message if none is.
+    Superseded(Option<ServerUrl>, String),
+    /// Its datastore has other contents now, which a new start must check.
+    DatastoreChanged,
     /// The host has no default route, and the fallback address will not do.
     Offline(RequiredAddress),
     /// The host has another address in place of the detected one.
@@ -57,6 +63,21 @@ impl From<replacement::Error> for Ended {
     }
 }
 
+impl From<identity::Error> for Ended {
+    fn from(error: identity::Error) -> Self {
+        match &error {
+            identity::Error::Superseded { successor, .. } => {
+                Ended::Superseded(successor.joinable(), error.to_string())
+            }
+            identity::Error::Changed(_) => {
+                tracing::warn!("{error}; restarting");
+                Ended::DatastoreChanged
+            }
+            _ => Ended::Failed(error.to_string()),
+        }
+    }
+}
+
 /// Runs a server until a signal or a fatal error.
 pub(super) async fn run(mut config: Config) -> Result<(), String> {
     if let Some(Endpoint::Sqlite(sqlite)) = &config.datastore {
@@ -72,12 +93,20 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
     let monitor = node_address::AddressMonitor::new(config.server.clone(), config.flannel_iface.clone());
     let mut monitor = config.node_ips.is_empty().then_some(monitor);
     loop {
-        let ended = run_once(&config, monitor.as_mut()).await;
+        let ended = match run_once(&config, monitor.as_mut()).await {
+            Err(Ended::Superseded(Some(successor), _))
+                if config.server.is_some() && config.datastore.is_none() =>
+            {
+                Err(Ended::Replaced(successor))
+            }
+            ended => ended,
+        };
         if matches!(
             ended,
             Err(Ended::Replaced(_)
                 | Ended::Offline(_)
                 | Ended::AddressChanged
+                | Ended::DatastoreChanged
                 | Ended::Removed { was_serving: false })
         ) {
             let mut signals = signals()?;
@@ -89,8 +118,7 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
         }
         match ended {
             Err(Ended::Replaced(successor)) => {
-                let token = config.join_token()?.filter(|_| config.server.is_some());
-                replacement::leave(&config.layout, token, &successor).await?;
+                leave(&config, &successor).await?;
                 config.server = Some(successor);
             }
             Err(Ended::Offline(required)) => {
@@ -105,10 +133,25 @@ pub(super) async fn run(mut config: Config) -> Result<(), String> {
             // The next run rejoins.
             Err(Ended::Removed { was_serving: false }) if rejoin::is_removed(&config.layout) => {}
             Err(Ended::Removed { .. }) => return stay_out().await,
-            Err(Ended::Failed(problem)) => return Err(problem),
+            Err(Ended::DatastoreChanged) => {}
+            Err(Ended::Failed(problem) | Ended::Superseded(_, problem)) => return Err(problem),
             Ok(()) => return Ok(()),
         }
     }
+}
+
+/// Leaves a replaced cluster, so that the next run joins `successor`.
+async fn leave(config: &Config, successor: &ServerUrl) -> Result<(), String> {
+    if config.role == Role::ControlPlane {
+        tracing::warn!(server = %successor, "the cluster was reset or restored; rejoining");
+        let path = config.layout.endpoints();
+        return std::fs::remove_file(&path).map_err(|e| format!("failed to delete {}: {e}", path.display()));
+    }
+    let token = match config.join_token()?.filter(|_| config.server.is_some()) {
+        Some(token) => Some(rejoin::working_token(&config.layout, successor, token).await),
+        None => None,
+    };
+    replacement::leave(&config.layout, token, successor).await
 }
 
 async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMonitor>) -> Result<(), Ended> {
@@ -133,13 +176,14 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
         skiff_version = skiff_kubelet::VERSION,
         "starting a server"
     );
+    let guard = Arc::new(Guard::load(identity.guard_options(config))?);
     let _clock = Task::spawn(startup::renew_after_clock_jumps(pki.clone()));
     let mut early_node = EarlyNode::start(config, &identity);
     let opening = async {
         if !pki.has_cas() {
             clock::wait_until_set().await;
         }
-        open(config, &identity, &pki).await
+        open(config, &identity, &pki, &guard).await
     };
     let opened = tokio::select! {
         opened = opening => opened.map(Some),
@@ -161,16 +205,20 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
     };
     if let Some(node) = data.node().filter(|_| address_checked.is_ok()) {
         background.spawn(startup::update_peer_url(node.clone(), member::peer_url(identity.etcd_address)));
+        let url = member::peer_url(identity.etcd_address);
+        background.spawn(startup::find_members(node.clone(), url, config.server.clone()));
         background.spawn(member_health::run(node.clone(), config.dead_member_timeout));
         background.spawn(learners::run(node, config.learner_timeout));
     }
+    let records = Records::new(data.store());
     let kubeconfig = config.kubeconfig_options();
     let (mut was_serving, mut tunnels) = (false, None);
     let ended = {
         let work = async {
             address_checked.map_err(Ended::Offline)?;
             let (supervisor, api, heartbeats) =
-                components::start(config, &identity, &pki, &data, listener, &stop, &mut ports).await?;
+                components::start(config, &identity, &pki, (&data, &guard), listener, &stop, &mut ports)
+                    .await?;
             tunnels = Some(supervisor.tunnels.clone());
             early_node.stop().await;
             if let Some(node) = super::node::run(config, &identity, supervisor, api, heartbeats, stop.clone())
@@ -183,7 +231,7 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
                     if config.role != Role::Store => match never {},
                 () = fallback_address::wait_until_superseded(identity.address, config.server.as_ref()),
                     if identity.is_fallback => Err(Ended::Offline(RequiredAddress::Any)),
-                else => std::future::pending().await,
+                error = guard.monitor(&records) => Err(error.into()),
             }
         };
         let address_changed = async {
@@ -219,6 +267,9 @@ async fn run_once(config: &Config, monitor: Option<&mut node_address::AddressMon
             tunnels.close();
         }
         background.shutdown().await;
+        if was_serving {
+            guard.save_revision(&records).await;
+        }
         data.stop().await;
     };
     tokio::select! {

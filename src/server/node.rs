@@ -5,13 +5,12 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_agent::balancer::{Affinity, Balancer, BalancerOptions};
 use skiff_agent::join::{Identity, JoinOptions, Node, node_password};
-use skiff_agent::layout::{EMBEDDED_MARK, PASSWORD_FILE};
+use skiff_agent::layout::PASSWORD_FILE;
 use skiff_agent::{ServerAddress, follow_servers_as};
 use skiff_apiserver::ApiServer;
 use skiff_control_plane::crash_loop::CrashLoop;
@@ -27,13 +26,15 @@ use skiff_node::{Fault, Joined, ManagedRuntime, Options, keep_running};
 use skiff_token::Token;
 use tokio::sync::watch;
 
+use super::agent_dir;
 use super::config::Config;
 use super::identity::ServerIdentity;
-use crate::process::{self, DirLock};
 use skiff_net::serve::Stop;
 
 /// How often the server's token and CAs are compared with those that the node joined by.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for a stopped kubelet's tasks to close its ports.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Settings of the server's own node.
 struct ServerNode {
@@ -108,8 +109,8 @@ struct Credentials {
 impl ServerNode {
     async fn attempt(self: Arc<Self>) -> Result<Infallible, Fault> {
         skiff_node::check(&self.options, &self.node, &self.cluster.cluster).await?;
-        let dir = self.options.dir.clone();
-        let _lock = try_blocking(move || claim_agent_dir(&dir)).await.map_err(Fault::Temporary)?;
+        let (dir, layout) = (self.options.dir.clone(), self.supervisor.layout.clone());
+        let _lock = try_blocking(move || agent_dir::claim(&dir, &layout)).await.map_err(Fault::Temporary)?;
         let seed: ServerAddress = self.local.to_string().parse().map_err(Fault::temporary)?;
         let balancer = connection::balancer(0, BalancerOptions::new(seed.clone())).await;
         let balancer = balancer.map_err(Fault::Temporary)?;
@@ -148,7 +149,16 @@ impl ServerNode {
                 // The kubelet needs another server: this one has no API. The balancer outlives this.
                 let _ = balancer.servers().wait_for(|servers| !servers.contains(&seed)).await;
             }
-            joined.run(settings).await
+            loop {
+                tokio::select! {
+                    never = joined.clone().run(settings.clone()) => break never,
+                    () = self.supervisor.wait_for_spared_deletion(&self.node.name, joined.node_object()) => {}
+                }
+                tracing::warn!(
+                    "the Node was deleted, but this server stays in the cluster; registering it again"
+                );
+                tokio::time::sleep(RESTART_DELAY).await;
+            }
         };
         tokio::select! {
             never = pods => Ok(never),
@@ -207,42 +217,5 @@ impl ServerNode {
                 }
             }
         }
-    }
-}
-
-/// Locks the agent's directory, unless it is that of a `skiff agent`, which could not start any more.
-pub(super) fn claim_agent_dir(dir: &Path) -> Result<DirLock, String> {
-    let (mark, joined) = (dir.join(EMBEDDED_MARK), dir.join("joined.json"));
-    if joined.exists() && !mark.exists() {
-        return Err(format!(
-            "{} belongs to a separate skiff agent; start the server with --disable-agent or, if that agent is \
-             permanently gone, delete {}",
-            dir.display(),
-            joined.display()
-        ));
-    }
-    let lock = process::lock_dir("agent directory", dir)
-        .map_err(|problem| format!("{problem}; next to a separate skiff agent, pass --disable-agent"))?;
-    files::write(&mark, b"")?;
-    Ok(lock)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_directory_of_a_separate_agent_is_refused_even_while_it_is_stopped() {
-        let dir = tempfile::tempdir().unwrap();
-        let (dir, joined) = (dir.path(), dir.path().join("joined.json"));
-        let running = process::lock_dir("agent directory", dir).unwrap();
-        assert!(claim_agent_dir(dir).err().unwrap().contains("in use by another process"));
-        std::fs::write(&joined, "{}").unwrap();
-        drop(running);
-        assert!(claim_agent_dir(dir).err().unwrap().contains("joined.json"));
-        std::fs::remove_file(&joined).unwrap();
-        drop(claim_agent_dir(dir).unwrap());
-        std::fs::write(&joined, "{}").unwrap();
-        assert!(claim_agent_dir(dir).is_ok(), "now it is the server's own");
     }
 }

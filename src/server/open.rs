@@ -5,6 +5,7 @@ use std::sync::Arc;
 use skiff_control_plane::etcd::member::{self, EtcdMember};
 use skiff_control_plane::etcd::rejoin;
 use skiff_control_plane::etcd::remote::{self, JoinOptions};
+use skiff_control_plane::identity::Guard;
 use skiff_control_plane::join::{attempt, check_same_cluster};
 use skiff_control_plane::pki::{Ca, Pki};
 use skiff_control_plane::startup::{ensure_certificates, warn_replaced};
@@ -19,17 +20,29 @@ use crate::etcd::Running;
 
 /// Opens the datastore, with the certificates that it needs: own ones, or those of
 /// the cluster that is joined.
-pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<Pki>) -> Result<Data, Ended> {
+pub(super) async fn open(
+    config: &Config,
+    identity: &ServerIdentity,
+    pki: &Arc<Pki>,
+    guard: &Guard,
+) -> Result<Data, Ended> {
     if let Some(datastore) = &config.datastore {
         return Ok(Data::external(datastore, config).await?);
     }
     k3s_datastore::check_state_db(&config.layout, config.server.is_none() && !config.layout.has_member())
         .await?;
     if config.role == Role::ControlPlane {
+        let mut token = config.join_token()?;
+        if let (Some(server), Some(token), false) =
+            (&config.server, &mut token, config.layout.endpoints().exists())
+        {
+            guard.check_joining(server).await?;
+            *token = rejoin::working_token(&config.layout, server, token.clone()).await;
+        }
         let options = JoinOptions {
             layout: &config.layout,
             server: config.server.clone(),
-            token: config.join_token()?,
+            token,
             settings: &config.settings,
             node: &identity.node,
             supervisor: &identity.supervisor,
@@ -40,16 +53,27 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
         remote::check_never_remote(&config.layout)?;
     }
     let token = config.join_token()?;
-    let rejoins = rejoin::prepare(&config.layout, pki, config.server.as_ref(), token.as_ref()).await;
+    let rejoins = match guard.is_accepting() && !config.layout.has_member() {
+        true => Ok(None),
+        false => rejoin::prepare(&config.layout, pki, config.server.as_ref(), token.as_ref()).await,
+    };
     let joins = rejoins.map_err(|error| error.to_string())?.or(config.server.clone().zip(token));
     let has_member = config.layout.has_member();
+    let is_server_checked = guard.check_member().await?;
+    match &joins {
+        _ if has_member => {}
+        Some((server, _)) => guard.check_joining(server).await?,
+        None => guard.check_founding().await?,
+    }
     let own =
         EtcdMember { name: member::name(&config.layout, &identity.node)?, address: identity.etcd_address };
     let mut members = attempt::unfinished(&config.layout)?;
     match &joins {
         Some((server, token)) if has_member && pki.has_cas() => {
-            check_same_cluster(server, token, &pki.bundle(Ca::Server)?).await?;
-            replacement::check(&config.layout, server, pki).await?;
+            if !is_server_checked {
+                check_same_cluster(server, token, &pki.bundle(Ca::Server)?).await?;
+                replacement::check(&config.layout, server, pki).await?;
+            }
             tracing::info!("--server has no effect: this server is already an etcd member");
         }
         Some((server, token)) if has_member => attempt::fetch_cas(server, token, pki).await?,
@@ -60,7 +84,8 @@ pub(super) async fn open(config: &Config, identity: &ServerIdentity, pki: &Arc<P
                 peer_urls: vec![own.peer_url()],
                 address: identity.supervisor.clone(),
             };
-            let joined = attempt::run(&config.layout, &config.settings, server, token, member).await?;
+            let token = rejoin::working_token(&config.layout, server, token.clone()).await;
+            let joined = attempt::run(&config.layout, &config.settings, server, &token, member).await?;
             let replaced = joined.bundle.write(pki)?;
             warn_replaced(&replaced);
             attempt::mark_joining(&config.layout, &joined.members)?;

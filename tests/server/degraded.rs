@@ -91,7 +91,10 @@ fn each_obstacle_is_logged_once_and_the_node_is_tried_again() {
     let port = host.inside(|| TcpListener::bind("0.0.0.0:10250")).unwrap();
     let sockets = tempfile::tempdir().unwrap();
     let socket = sockets.path().join("cri.sock");
-    host.start(&["--container-runtime-endpoint", socket.to_str().unwrap()]);
+    host.start(&[]);
+    let (code, log) = host.ended();
+    assert!(code == Some(1) && log.contains("would create a second one"), "{log}");
+    host.start(&["--accept-datastore=0", "--container-runtime-endpoint", socket.to_str().unwrap()]);
 
     logged(&host, &[NO_PODS, "--container-runtime-endpoint", "cri.sock"]);
     let runtime = UnixListener::bind(&socket).unwrap();

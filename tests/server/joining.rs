@@ -96,6 +96,16 @@ fn servers_whose_addresses_change_are_found_again() {
         members_at(host, &["10.77.0.11", "10.77.0.12", "10.77.0.13"]);
         assert_eq!(host.etcdctl("get before --print-value-only").as_deref(), Ok("moving\n"));
     }
+
+    // All at once.
+    for (host, number) in hosts.iter_mut().zip(21..) {
+        host.kill();
+        readdress(host, number);
+    }
+    hosts[0].start(&[]);
+    hosts[1..].iter_mut().for_each(|host| host.start(&["--server", "https://10.77.0.21:6443"]));
+    hosts.iter_mut().for_each(Host::ready);
+    members_at(&hosts[0], &["10.77.0.21", "10.77.0.22", "10.77.0.23"]);
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod hardening;
 mod helm;
 mod history;
 mod hosts;
+mod identity;
 mod joining;
 mod k3s;
 mod nodes;

@@ -125,3 +125,43 @@ fn a_deleted_server_stops_its_pods_and_returns_with_a_restart_soak() {
     second.host.daemon("skiff", &[SKIFF, "server", "--disable=traefik", &cgroups]);
     votes();
 }
+
+#[test]
+#[ignore = "run by make soak"]
+fn a_pod_outlives_its_agent_s_promotion_the_deletion_of_all_nodes_and_the_demotion_soak() {
+    let cluster = Cluster::start(Path::new(SKIFF), Options { agents: 1, ..Options::default() });
+    let (first, agent) = (&cluster.server().host, cluster.worker());
+    let (host, name) = (&agent.host, agent.name());
+    let ns = cluster.namespace("roles");
+    let container = json!({"name": "main", "image": BUSYBOX, "command": ["sleep", "9999"]});
+    let spec = json!({"nodeName": name, "containers": [container]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec});
+    cluster.api.create(&ns.path("pods"), &pod);
+    let process = || host.try_script("grep -als 'slee[p].9999' /proc/[0-9]*/cmdline | grep .");
+    let before = eventually("the pod runs", process);
+    let runs_as = |roles: &[&str]| {
+        has_roles(&cluster, &name, roles);
+        reaches(first, &name);
+        assert_eq!(process().as_ref(), Ok(&before));
+    };
+
+    agent.end("TERM");
+    let refusal = host.script(&format!("! timeout 60 {SKIFF} server 2>&1"));
+    assert!(refusal.contains("would create a second one"), "{refusal}");
+    let token = first.read("/var/lib/skiff/server/token").unwrap();
+    let url = format!("--server=https://{}:6443", first.address());
+    let cgroups = format!("--kubelet-arg=cgroup-root={}", host.cgroup_root());
+    let line =
+        [SKIFF, "server", "--disable-etcd", "--disable=traefik", &url, "--token", token.trim(), &cgroups];
+    let server = host.daemon("skiff", &line);
+    runs_as(&["control-plane"]);
+
+    first.script(&format!("{SKIFF} kubectl delete node --all --timeout=90s"));
+    has_roles(&cluster, "n1", &["control-plane", "etcd"]);
+    runs_as(&["control-plane"]);
+
+    host.end(server, "TERM");
+    first.script(&format!("{SKIFF} node delete {name}"));
+    agent.start();
+    runs_as(&[]);
+}

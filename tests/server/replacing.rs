@@ -79,11 +79,19 @@ fn restart(host: &mut Host, flags: &[&str]) {
 }
 
 #[test]
-fn a_deletion_waits_for_the_quorum_and_outlives_restarts() {
+fn deleting_all_nodes_removes_no_voter_and_one_deletion_waits_for_the_quorum_through_restarts() {
     let scratch = Scratch::new("replacing");
     let lab = Lab::new(scratch.path());
     let mut hosts = cluster_with(&lab, 3, NO_TRAEFIK, &[]);
     create_server_nodes(&hosts[0], &["s1", "s2", "s3"]);
+    // All at once, and in a loop that waits for each.
+    for commands in [&["--all"][..], &["s1", "s2", "s3"]] {
+        has_voters(&hosts[0], &["s1", "s2", "s3"]);
+        for nodes in commands {
+            api::good(&hosts[0], &format!("delete node {nodes} --timeout=90s"), "");
+        }
+        create_server_nodes(&hosts[0], &["s1", "s2", "s3"]);
+    }
     node_shows(&hosts[0], "s3", REASON, "MemberNotLearner");
 
     // No connection is reset, so the leader still counts s3 as connected.
@@ -209,32 +217,6 @@ fn a_service_removes_itself_stays_out_and_returns_without_a_member() {
     hosts[0].stop();
     api::good(&hosts[1], "delete node s1 --timeout=90s", "");
     has_servers(&hosts[1], &["s2"]);
-}
-
-#[test]
-#[ignore = "run by make soak"]
-fn deleting_every_node_at_once_leaves_one_voter_soak() {
-    let scratch = Scratch::new("replacing");
-    let lab = Lab::new(scratch.path());
-    let mut hosts = cluster_with(&lab, 3, NO_TRAEFIK, &[]);
-    // A server without a member, which outlives the request.
-    let mut client = lab.host(4);
-    give_token(&hosts[0], std::slice::from_ref(&client));
-    restart(&mut client, &["--disable-etcd", "--disable=traefik", "--server", FIRST]);
-    create_server_nodes(&client, &["s1", "s2", "s3"]);
-    eventually("all are deleted", || kubectl(&client, "delete node --all --wait=false").map(drop));
-    eventually("all are gone", || expect_eq(kubectl(&client, "get nodes -o name")?, ""));
-    let mut left = Vec::new();
-    eventually("one is left", || {
-        left = hosts.iter().find_map(|host| host.members().ok()).unwrap_or_default();
-        expect_eq(left.len(), 1)
-    });
-    for host in hosts.iter_mut().filter(|host| !left[0].starts_with(&host.name)) {
-        assert_eq!(host.ended().0, Some(1));
-        restart(host, &[]);
-        assert_eq!(old_data(host), 1);
-    }
-    has_voters(&hosts[0], &["s1", "s2", "s3"]);
 }
 
 #[test]

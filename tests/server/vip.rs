@@ -4,12 +4,13 @@ use rustix::process::Signal;
 use skiff_test_support::Scratch;
 use skiff_test_support::databases::certificates::Certificates;
 use skiff_test_support::databases::{Disk, PostgresServer, give};
+use skiff_testbed::expect_eq;
 
 use super::datastores::{Etcd, two_servers};
 use super::degraded::Running;
 use super::hosts::{Host, Lab, eventually};
 use super::rotation::ask;
-use super::{FIRST, give_token};
+use super::{FIRST, cluster_with, give_token};
 
 const SKIFF: &str = env!("CARGO_BIN_EXE_skiff");
 const IPV4: &str = "10.77.0.100";
@@ -222,6 +223,51 @@ fn only_an_api_server_takes_the_address_and_only_once_it_is_free() {
     served(&client, &hosts, IPV4, None);
     hosts[1].stop();
     assert_eq!(holder(&hosts, IPV4), None);
+
+    // The lease of another epoch, as in a snapshot.
+    let stored = hosts[0].etcdctl(&format!("get --print-value-only /skiff/vip/{IPV4}")).unwrap();
+    let mut lease: serde_json::Value = serde_json::from_str(&stored).unwrap();
+    lease["epoch"] = (lease["epoch"].as_u64().unwrap() - 1).into();
+    hosts[0].etcdctl(&format!("put /skiff/vip/{IPV4} '{lease}'")).unwrap();
+    configure(&client, "add");
+    hosts[1].start(&[&flag(IPV4), "--disable-etcd", "--server", FIRST]);
+    shows(&["another device answers"], || status(&hosts[1]));
+    assert_eq!(holder(&hosts, IPV4), None);
+    configure(&client, "delete");
+    served(&client, &hosts, IPV4, None);
+}
+
+#[test]
+#[ignore = "run by make soak"]
+fn the_address_stays_and_moves_under_a_nospace_alarm_soak() {
+    let scratch = Scratch::new("vip");
+    let lab = Lab::new(scratch.path());
+    let settings = format!("disable: traefik\ncontrol-plane-vip: {IPV4}");
+    let quota = "--etcd-arg=quota-backend-bytes=8000000";
+    let (client, mut hosts) = (client(&lab), cluster_with(&lab, 3, &settings, &[quota]));
+    let first = served(&client, &hosts, IPV4, None);
+    let has_lease = |host: &Host, expected: bool| {
+        eventually("the lease", || {
+            expect_eq(host.etcdctl(&format!("get /skiff/vip/{IPV4}"))?.contains("epoch"), expected)
+        });
+    };
+    let filler = scratch.path().join("filler");
+    hosts[0].script(&format!("head -c 1000000 /dev/urandom >{}", filler.display()));
+    shows(&["space exceeded"], || {
+        hosts[0].etcdctl(&format!("put filler <{}", filler.display())).unwrap_or_else(|error| error)
+    });
+    has_lease(&hosts[0], false);
+    assert_eq!(served(&client, &hosts, IPV4, None), first);
+    hosts[first].kill();
+    served(&client, &hosts, IPV4, Some(first));
+
+    (0..3).filter(|index| *index != first).for_each(|index| hosts[index].stop());
+    hosts.iter_mut().for_each(|host| host.start(&[]));
+    hosts.iter_mut().for_each(Host::ready);
+    let last = served(&client, &hosts, IPV4, None);
+    hosts[0].etcdctl("alarm disarm").unwrap();
+    has_lease(&hosts[0], true);
+    assert_eq!(served(&client, &hosts, IPV4, None), last);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use skiff_agent::layout::{EMBEDDED_MARK, SERVERS_FILE};
 use skiff_control_plane::files;
+use skiff_control_plane::identity::ClusterIdentity;
 use skiff_control_plane::layout::Layout;
 use skiff_control_plane::pki::{Ca, CertificateFile, Names, Pki};
 use skiff_control_plane::supervisor::KnownServers;
@@ -42,6 +43,8 @@ pub(crate) struct Local {
     /// `--server`.
     pub(crate) given: Option<String>,
     pub(crate) certificates: Vec<Validity>,
+    /// The cluster that its server last served.
+    pub(crate) cluster: Option<ClusterIdentity>,
 }
 
 /// The file of an agent's load balancer.
@@ -95,6 +98,7 @@ impl Host {
             is_running: is_locked(layout.server()),
             url: Some(DEFAULT_URL.to_owned()),
             certificates: validities(&files),
+            cluster: ClusterIdentity::held(layout).inspect_err(|problem| warn(problem)).ok().flatten(),
             ..Local::default()
         };
         if let Some(known) = known {

@@ -203,19 +203,23 @@ fn name_in(answer: &Result<Answer, String>) -> Option<&str> {
     Some(&answer.as_ref().ok()?.status.as_ref()?.description.name)
 }
 
+fn cluster_id_in(answer: &Result<Answer, String>) -> Option<&str> {
+    Some(&answer.as_ref().ok()?.status.as_ref()?.cluster.as_ref()?.id)
+}
+
 fn answer_of<'a>(answers: &'a Answers, name: &str) -> Option<&'a (String, Result<Answer, String>)> {
     answers.iter().find(|(_, answer)| name_in(answer) == Some(name))
 }
 
 /// Gives each server its answer. Where no servers are known, each URL that was asked counts as one.
 fn match_up(local: &Local, peers: Vec<Peer>, answers: &Answers) -> Vec<Server> {
+    let unlisted = |(url, answer): &(String, Result<Answer, String>)| {
+        let mut peer = Peer::default();
+        peer.name = name_in(answer).unwrap_or(url.trim_start_matches("https://")).to_owned();
+        Server { peer, url: url.clone(), answer: answer.clone() }
+    };
     if peers.is_empty() {
-        let server = |(url, answer): &(String, Result<Answer, String>)| {
-            let mut peer = Peer::default();
-            peer.name = name_in(answer).unwrap_or(url.trim_start_matches("https://")).to_owned();
-            Server { peer, url: url.clone(), answer: answer.clone() }
-        };
-        return answers.iter().map(server).collect();
+        return answers.iter().map(unlisted).collect();
     }
     let server = |peer: Peer| {
         let url = url_of(local, &peer);
@@ -230,7 +234,15 @@ fn match_up(local: &Local, peers: Vec<Peer>, answers: &Answers) -> Vec<Server> {
         };
         Server { peer, url, answer }
     };
-    peers.into_iter().map(server).collect()
+    let mut servers: Vec<Server> = peers.into_iter().map(server).collect();
+    // A server of another cluster is in no list of this one's.
+    for answer in answers {
+        let ids: Vec<&str> = servers.iter().filter_map(|server| cluster_id_in(&server.answer)).collect();
+        if cluster_id_in(&answer.1).is_some_and(|id| !ids.is_empty() && !ids.contains(&id)) {
+            servers.push(unlisted(answer));
+        }
+    }
+    servers
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The result of `skiff status`. Its JSON form is a released format: fields may be added, but not changed.
 
 use serde::{Serialize, Serializer};
+use skiff_control_plane::identity::ClusterIdentity;
 use skiff_control_plane::supervisor::Role;
 
 /// The health of a cluster, and its details.
@@ -23,6 +24,7 @@ pub struct Report {
     /// How many more servers may fail.
     pub(crate) failure_tolerance: Option<usize>,
     pub(crate) leaders: Option<Vec<LeaderRow>>,
+    pub(crate) cluster: Option<ClusterIdentity>,
 }
 
 /// Whether a cluster serves.
@@ -161,6 +163,7 @@ pub(crate) struct ServerRow {
     /// In revisions, behind the server that has the newest.
     pub(crate) lag: Option<i64>,
     pub(crate) error: Option<String>,
+    pub(crate) cluster: Option<ClusterIdentity>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

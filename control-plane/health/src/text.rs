@@ -54,6 +54,9 @@ pub fn page(report: &Report) -> String {
     for loss in losses.filter(|loss| loss.age_seconds < MAX_LOSS_AGE_SECONDS) {
         rows.push(("Lost commits", format!("at {}: {}", loss.detected_at, loss.message)));
     }
+    rows.extend(
+        report.cluster.iter().map(|cluster| ("Cluster", format!("{}, epoch {}", cluster.id, cluster.epoch))),
+    );
     let rows: Vec<[String; 2]> =
         rows.into_iter().map(|(key, text)| [format!("{key}:"), one_line(&text)]).collect();
     let mut page = table::key_values(&rows);

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use skiff_raft::metadata::Metadata;
 use skiff_token::Token;
 
+use crate::identity::ClusterIdentity;
 use crate::join::{JoinError, ServerUrl, attempt, check_same_cluster, members};
 use crate::layout::Layout;
 use crate::pki::{Ca, Pki};
@@ -96,13 +97,29 @@ pub async fn prepare(
     }
     let alternative = match is_removed {
         true => "If that cluster is gone, --cluster-reset continues with the local data".to_owned(),
-        false => format!("To create a new cluster instead, delete {}", KnownServers::path(layout).display()),
+        false => format!(
+            "To create a new cluster instead, start with --accept-datastore={}",
+            ClusterIdentity::held(layout)?.map_or(0, |held| held.epoch)
+        ),
     };
     let found = first_accepting(&candidates, alternative).await?;
     if is_removed {
         set_aside(layout)?;
     }
     Ok(Some(found))
+}
+
+/// The token to join `server` with: the configured one, unless that is refused and `server/token` is not. A service
+/// often names a token from before a rotation.
+pub async fn working_token(layout: &Layout, server: &ServerUrl, configured: Token) -> Token {
+    if let Ok(Some(saved)) = token::saved(layout)
+        && saved != configured
+        && member_names(server, &saved).await.is_ok()
+        && member_names(server, &configured).await.is_err()
+    {
+        return saved;
+    }
+    configured
 }
 
 /// The other servers that had a member when this one last ran.

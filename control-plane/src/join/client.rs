@@ -271,6 +271,11 @@ pub(super) async fn time(server: &ServerUrl) -> Result<Option<SystemTime>, CallE
 
 /// Unverified request.
 pub(crate) async fn ask_anybody(server: &ServerUrl, path: &str) -> Result<Reply, CallError> {
+    unverified(server)?.call(Method::GET, path, None).await
+}
+
+/// A client that accepts any certificate, and has no credentials.
+pub(crate) fn unverified(server: &ServerUrl) -> Result<Client, CallError> {
     let untrusted = |problem: String| CallError::Untrusted(format!("{server}: {problem}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = builder()
@@ -278,9 +283,7 @@ pub(crate) async fn ask_anybody(server: &ServerUrl, path: &str) -> Result<Reply,
         .dangerous()
         .with_custom_certificate_verifier(AnyCertificate::new(provider))
         .with_no_client_auth();
-    let client =
-        Client { server: server.clone(), http: http_client(config).map_err(untrusted)?, authorization: None };
-    client.call(Method::GET, path, None).await
+    Ok(Client { server: server.clone(), http: http_client(config).map_err(untrusted)?, authorization: None })
 }
 
 fn http_client(tls: ClientConfig) -> Result<reqwest::Client, String> {

@@ -85,11 +85,11 @@ impl CertificateAuthority {
         self.issue_with(request, None, key, now, lifetime)
     }
 
-    /// The same, with one more attribute in the subject.
-    pub(super) fn issue_with(
+    /// The same, with more attributes in the subject.
+    pub(super) fn issue_with<'a>(
         &self,
         request: &Request,
-        attribute: Option<(DnType, &str)>,
+        attributes: impl IntoIterator<Item = (DnType, &'a str)>,
         key: &impl PublicKeyData,
         now: SystemTime,
         lifetime: Duration,
@@ -102,7 +102,7 @@ impl CertificateAuthority {
         if let Some(organization) = &request.organization {
             name.push(DnType::OrganizationName, organization.as_str());
         }
-        if let Some((kind, value)) = attribute {
+        for (kind, value) in attributes {
             name.push(kind, value);
         }
         params.distinguished_name = name;

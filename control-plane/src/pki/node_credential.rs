@@ -2,6 +2,7 @@
 //! K3s has no counterpart.
 //!
 //! The binding is the subject's OU, `system:node:NAME:MACHINE`, which Kubernetes' authentication does not read.
+//! Its L, `skiff:cluster:ID`, names the cluster, since two may have the same CAs.
 
 use std::time::SystemTime;
 
@@ -11,6 +12,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use super::{NodeCertificate, Pki, keys, subjects};
 
 const NODE_USER: &str = "system:node:";
+const CLUSTER_PREFIX: &str = "skiff:cluster:";
 
 /// The node that a client certificate was issued to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,8 @@ pub(crate) struct NodeCredential {
     pub(crate) node: String,
     /// `None` in a certificate of K3s, of an earlier release or of a CertificateSigningRequest.
     pub(crate) machine: Option<String>,
+    /// The cluster ID; `None` likewise.
+    pub(crate) cluster: Option<String>,
     /// The start of its validity, in Unix seconds.
     pub(crate) not_before: i64,
 }
@@ -38,9 +42,12 @@ impl NodeCredential {
             .find_map(|unit| unit.as_str().ok()?.strip_prefix(NODE_USER)?.split_once(':'));
         // A CertificateSigningRequest chooses its own OU, which must not stand for another node.
         let binding = binding.filter(|(node, _)| user.is_none_or(|user| user == *node));
+        let cluster =
+            subject.iter_locality().find_map(|place| place.as_str().ok()?.strip_prefix(CLUSTER_PREFIX));
         Some(NodeCredential {
             node: user.or(binding.map(|(node, _)| node))?.to_owned(),
             machine: binding.map(|(_, machine)| machine.to_owned()),
+            cluster: cluster.map(str::to_owned),
             not_before: parsed.validity().not_before.timestamp(),
         })
     }
@@ -54,13 +61,16 @@ impl Pki {
         csr: &[u8],
         node: &str,
         machine: &str,
+        cluster: Option<&str>,
         now: SystemTime,
     ) -> Result<String, String> {
         let key = keys::requested(csr)?;
         let (ca, request) = subjects::for_node(kind, node, &[]);
         let binding = format!("{NODE_USER}{node}:{machine}");
-        let unit = Some((DnType::OrganizationalUnitName, binding.as_str()));
+        let cluster = cluster.map(|id| format!("{CLUSTER_PREFIX}{id}"));
+        let mut attributes = vec![(DnType::OrganizationalUnitName, binding.as_str())];
+        attributes.extend(cluster.as_deref().map(|cluster| (DnType::LocalityName, cluster)));
         let _writing = self.writing.lock();
-        self.authority(ca)?.issue_with(&request, unit, &key, now, self.lifetime)
+        self.authority(ca)?.issue_with(&request, attributes, &key, now, self.lifetime)
     }
 }

@@ -175,10 +175,10 @@ async fn replace_data(
     let staging = layout.db().join(STAGING);
     let candidate = Candidate { layout, options, policy, source: &source };
     let checked = candidate.check(&staging, &layout.db().join(INSPECTION_COPY)).await;
-    let checks::Checked { recovered, next, settings, warnings, .. } =
+    let checks::Checked { recovered, mut next, settings, mut warnings, .. } =
         checked.map_err(|error| candidate.refusal(error))?;
     let stopped = next.check_not_running(layout, recovered.as_ref().map(|recovered| &recovered.bundle)).await;
-    stopped.map_err(|problem| candidate.refusal(Error::Epoch(problem)))?;
+    warnings.extend(stopped.map_err(|problem| candidate.refusal(Error::Epoch(problem)))?);
     let old_token = match &recovered {
         Some(recovered) => keep_token(layout, &recovered.secrets.server)?,
         None => None,

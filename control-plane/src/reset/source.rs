@@ -1,6 +1,5 @@
 //! The source of a reset: this server's own data, or a chain of snapshots.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use skiff_net::process::{DirLock, lock_for_reading};
 use skiff_raft::offline::{MemberFiles, MemberState};
 use skiff_store::engine::Engine;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
-use skiff_store::etcd_snapshot::{Checksum, EtcdSnapshot, fill_chain};
+use skiff_store::etcd_snapshot::{EtcdSnapshot, fill_chain};
 use skiff_store::mvcc::{Entry, Mvcc, MvccConfig};
 use skiff_store::pb::etcdserverpb as pb;
 use skiff_store::pb::mvccpb::KeyValue;
@@ -45,11 +44,12 @@ pub enum Source {
     Snapshot(Box<SnapshotChain>),
 }
 
-/// Private copies of a full snapshot and its increments.
+/// A full snapshot and its increments, verified and open.
 pub struct SnapshotChain {
     /// The location of the last one.
     pub(super) name: String,
-    files: Vec<(String, PathBuf)>,
+    names: Vec<String>,
+    files: Vec<EtcdSnapshot>,
     until: Until,
     /// The revision of the restored data, before it is bumped.
     pub(super) revision: i64,
@@ -99,29 +99,34 @@ impl Source {
     ) -> Result<Source, String> {
         let fetched = Scratch::new(scratch.to_owned());
         files::make_dir(scratch)?;
-        let (selection, chain) = select_chain(repository, scratch, restore).await?;
+        let (selection, chain) =
+            select_chain(&repository.clone().with_scratch(scratch), scratch, restore).await?;
         let name = chain.last().map(|info| info.location.clone()).unwrap_or_default();
         // A compressed file can be much larger once unpacked, so check again afterwards.
         disk_space::check(scratch, chain.iter().map(|info| info.size).sum())?;
-        let (mut files, mut size) = (Vec::new(), 0);
-        for (number, info) in chain.into_iter().enumerate() {
-            let path = scratch.join(number.to_string());
-            let copied = selection.repository.fetch(&info.name, &path, &Silent).await;
-            copied.map_err(|error| match selection.before(&info) {
-                Some(older) => format!(
-                    "{error}. To use the older {} of {}, specify that name",
-                    older.name,
-                    rfc3339(older.created)
-                ),
-                None => error.to_string(),
-            })?;
-            size += path.metadata().map_err(|e| format!("{}: {e}", path.display()))?.len();
-            files.push((info.name, path));
+        let (mut files, mut size) = (Vec::new(), 0_u64);
+        for info in &chain {
+            let failed = |cause: String| {
+                let older = selection.before(info).map(|older| {
+                    format!(
+                        ". To use the older {} of {}, specify that name",
+                        older.name,
+                        rfc3339(older.created)
+                    )
+                });
+                format!("{cause}; nothing was changed{}", older.unwrap_or_default())
+            };
+            let opened = selection.repository.unpack_with_size(&info.name, &Silent).await;
+            let opened = opened.map_err(|error| failed(error.to_string()))?;
+            let (file, bytes) = opened.ok_or_else(|| failed(format!("snapshot {} not found", info.name)))?;
+            size += bytes;
+            files.push(file);
         }
         disk_space::check(scratch, size.saturating_mul(3) / 2)?;
         let until = restore.until;
         Ok(Source::Snapshot(Box::new(SnapshotChain {
             name,
+            names: chain.into_iter().map(|info| info.name).collect(),
             files,
             until,
             revision: 0,
@@ -223,12 +228,9 @@ pub const NEWEST: &str = "newest";
 
 impl SnapshotChain {
     fn fill(&mut self, dir: &Path) -> Result<(), Error> {
-        let mut chain = Vec::new();
         let (mut moments, mut ends) = (Vec::new(), Vec::new());
         let mut origins = Vec::new();
-        for (name, path) in &self.files {
-            let file = File::open(path).map_err(|e| Error::Storage(format!("{name}: {e}")))?;
-            let snapshot = EtcdSnapshot::open(file, Checksum::Compare)?;
+        for (name, snapshot) in self.names.iter().zip(&self.files) {
             let notes =
                 Notes::decode(name, &snapshot.notes()).map_err(|error| Error::Other(error.to_string()))?;
             if let Some(notes) = notes {
@@ -237,7 +239,6 @@ impl SnapshotChain {
                 ends.push((notes.created, snapshot.revision()));
                 origins.extend(notes.origin);
             }
-            chain.push(snapshot);
         }
         if origins.windows(2).any(|pair| !pair[0].is_same_history(&pair[1])) {
             return Err(Error::Other("it builds on a snapshot of another cluster or epoch".to_owned()));
@@ -264,7 +265,7 @@ impl SnapshotChain {
         }
         std::fs::create_dir(dir).map_err(|e| Error::Storage(format!("{}: {e}", dir.display())))?;
         let engine = open(dir)?;
-        fill_chain(&chain, until, engine.clone())?;
+        fill_chain(&self.files, until, engine.clone())?;
         engine.flush()?;
         let mvcc = Mvcc::open(engine.clone(), MvccConfig::default())?;
         let (ours, k3s_records) =

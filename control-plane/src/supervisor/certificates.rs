@@ -75,8 +75,11 @@ pub(super) async fn sign(
         _ => None,
     };
     let (pki, name) = (supervisor.pki.clone(), node.clone());
+    let cluster = supervisor.revocations.cluster.get().cloned();
     let signed = tokio::task::spawn_blocking(move || match machine {
-        Some(machine) => pki.sign_for_machine(kind, &body, &name, &machine, SystemTime::now()),
+        Some(machine) => {
+            pki.sign_for_machine(kind, &body, &name, &machine, cluster.as_deref(), SystemTime::now())
+        }
         None => pki.sign(kind, &body, &name, &addresses, SystemTime::now()),
     });
     let pem = signed.await.map_err(HttpError::internal)?.map_err(HttpError::bad_request)?;

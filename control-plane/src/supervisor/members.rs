@@ -126,10 +126,24 @@ pub async fn announce(
                 changes.push(Change::DeleteAt(key_of(&name), former.revision));
             }
         }
-        if records.change(&changes).await? {
-            return Ok(());
+        match records.change(&changes).await {
+            Ok(false) => {}
+            // A server must start under the alarm, to serve reads and the deletions that free space.
+            Err(Error::Api(ApiError::NoSpace)) if is_announced(records, node, &member).await? => {
+                return Ok(());
+            }
+            written => return written.map(drop),
         }
     }
+}
+
+/// Whether a server's record is what [`announce`] would write, apart from its time.
+async fn is_announced(records: &Records, node: &str, member: &Member) -> Result<bool, Error> {
+    let known = records.get(&key_of(node)).await?.and_then(|record| Member::read(&record).ok());
+    Ok(known.is_some_and(|known| {
+        (&known.instance, known.id, &known.address, known.role)
+            == (&member.instance, member.id, &member.address, member.role)
+    }))
 }
 
 /// Puts a deleted record back, unless its name was taken meanwhile.

@@ -3,7 +3,7 @@
 //!
 //! | caller | routes |
 //! |---|---|
-//! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `lineage`, `/static/` |
+//! | anonymous | `/ping`, `/cacerts`, `/readyz`, `/livez`, `identity`, `lineage`, `/static/` |
 //! | agent token, bootstrap token or node certificate | certificate signing, `node-name`, `config`, `apiservers`, `readyz` |
 //! | node certificate | `connect`: the node's tunnel to this server; `status/nodes`, of itself; `node-registration` |
 //! | server token or admin certificate | `status`, `nodes`, `server-bootstrap`, `members`, `token`, `tokens`, `cert/cacerts`, `encrypt`, `history`, `/metrics`, `/db/info`, `/db/snapshot` |
@@ -74,6 +74,7 @@ use self::access::{AgentAccess, ServerAccess};
 use self::body::Json;
 use self::throttle::Throttle;
 use crate::cluster_history::{self, ClusterHistory};
+use crate::identity::{self, Guard};
 use crate::join::critical::Settings;
 use crate::layout::Layout;
 use crate::pki::{Ca, Pki};
@@ -120,6 +121,7 @@ pub struct Supervisor {
     pub description: OnceLock<status::Description>,
     /// The commits that the database has lost; set with an SQL datastore.
     pub lost_commits: OnceLock<watch::Receiver<Vec<LostCommits>>>,
+    guard: OnceLock<Arc<Guard>>,
     readiness: readiness::Readiness,
     revocations: Arc<revocation::Revocations>,
     throttle: Throttle,
@@ -169,11 +171,20 @@ impl Supervisor {
             history: OnceLock::new(),
             description: OnceLock::new(),
             lost_commits: OnceLock::new(),
+            guard: OnceLock::new(),
             readiness: readiness::Readiness::default(),
             revocations,
             throttle,
             settled,
         })
+    }
+
+    /// Serves the identity that `guard` has committed, and binds the nodes' certificates to it.
+    pub fn set_guard(&self, guard: Arc<Guard>) {
+        if let Some(id) = guard.cluster_id() {
+            let _ = self.revocations.cluster.set(id);
+        }
+        let _ = self.guard.set(guard);
     }
 
     /// The router of a server without an API server.
@@ -198,6 +209,7 @@ impl Supervisor {
         let mut versioned: Router<Arc<Supervisor>> = Router::new()
             .route("/readyz", get(ready_for_nodes))
             .route(cluster_history::ROUTE, get(cluster_history_handler))
+            .route(identity::ROUTE, post(exchange_identity))
             .route(wire::CONFIG, get(config))
             .route(wire::API_SERVERS, get(api_servers))
             .route(wire::CONNECT, get(nodes::connect))
@@ -285,6 +297,17 @@ async fn cluster_history_handler(State(supervisor): State<Arc<Supervisor>>) -> R
     let _permit = supervisor.throttle.enter().await?;
     let history = ClusterHistory::stored(&supervisor.records).await.map_err(|e| HttpError::from_store(&e))?;
     history.sign(&supervisor.pki).map_err(HttpError::internal)
+}
+
+/// Unauthenticated too: the statements carry their own proofs.
+async fn exchange_identity(
+    State(supervisor): State<Arc<Supervisor>>,
+    body: Bytes,
+) -> Result<Vec<u8>, HttpError> {
+    let _permit = supervisor.throttle.enter().await?;
+    let guard = supervisor.guard.get().ok_or_else(|| HttpError::not_found("this server has no identity"))?;
+    let response = guard.respond(&supervisor.records, &body).await;
+    response.ok_or_else(|| HttpError::unavailable("the datastore is unavailable"))
 }
 
 async fn ready_for_nodes(access: AgentAccess) -> Result<&'static str, HttpError> {

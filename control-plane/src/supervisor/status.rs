@@ -15,6 +15,7 @@ use super::access::ServerAccess;
 use super::body::Json;
 use super::members::{self, Member};
 use super::{HttpError, Role, Supervisor};
+use crate::identity::ClusterIdentity;
 use crate::pki::CertificateInfo;
 use crate::snapshots::{self, SnapshotFile};
 
@@ -81,6 +82,8 @@ pub struct ServerStatus {
     pub elections: Option<Vec<Election>>,
     /// The latest losses of an SQL datastore, oldest first.
     pub lost_commits: Vec<Loss>,
+    /// The cluster that it serves; `None` from an earlier release.
+    pub cluster: Option<ClusterIdentity>,
 }
 
 /// Commits that an SQL database has lost.
@@ -152,6 +155,9 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
     let supervisor = &access.supervisor;
     let pki = supervisor.pki.clone();
     let files = crate::blocking(move || pki.check()).await.map_err(HttpError::internal)?;
+    let layout = supervisor.layout.clone();
+    let cluster =
+        crate::blocking(move || ClusterIdentity::held(&layout)).await.map_err(HttpError::internal)?;
     let (servers, snapshots) = tokio::join!(
         tokio::time::timeout(READ_TIMEOUT, peers(supervisor)),
         tokio::time::timeout(READ_TIMEOUT, snapshots::listed_here(&supervisor.records)),
@@ -187,6 +193,7 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
         faults: skiff_health::faults(),
         elections: Some(skiff_health::elections()),
         lost_commits: losses.unwrap_or_default(),
+        cluster,
     }))
 }
 

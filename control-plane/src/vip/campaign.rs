@@ -3,13 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::Deserialize;
+use skiff_store::pb::etcdserverpb::RangeRequest;
 use skiff_store::watch::{WatchItem, WatchSpec, Watcher};
+use skiff_store::{ApiError, StoreExt};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::election::{Lease, Step, VERSION};
+use super::election::{Lease, State, Step, VERSION};
+use super::tickets::{self, Ticket};
 use super::{Fault, Shared};
-use crate::records::{Record, Records};
+use crate::identity::ClusterIdentity;
+use crate::records::{Change, Record, Records};
 
 /// Followed by the address, so that servers with different addresses do not compete.
 const PREFIX: &str = "/skiff/vip/";
@@ -17,6 +22,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The same after an error that an administrator must resolve.
 const FAULT_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two attempts to store a lease that is held by a ticket.
+const NO_SPACE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the address must answer no ping before a ticket is spent to contest it.
+const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -26,6 +35,8 @@ enum Error {
     Abandoned,
     #[error("another device answers at it: free it, or choose another")]
     InUse,
+    #[error("the address is held, so the write waits for space in the datastore")]
+    Deferred,
     #[error("its record below {PREFIX} has the unsupported version {0}: upgrade this server")]
     Version(u32),
     #[error("its record below {PREFIX} is corrupt ({0}): delete that key")]
@@ -33,13 +44,17 @@ enum Error {
 }
 
 impl Error {
+    fn is_no_space(&self) -> bool {
+        matches!(self, Error::Store(skiff_store::Error::Api(ApiError::NoSpace)))
+    }
+
     fn is_transient(&self) -> bool {
         match self {
             Error::Store(skiff_store::Error::Api(_))
             | Error::InUse
             | Error::Version(_)
             | Error::Corrupt(_) => false,
-            Error::Store(_) | Error::Abandoned => true,
+            Error::Store(_) | Error::Abandoned | Error::Deferred => true,
         }
     }
 }
@@ -50,20 +65,37 @@ struct Campaign<'a> {
     key: String,
     /// Reports a release sooner than the next read would.
     watcher: Option<Watcher>,
+    /// Of the stored lease; 0 if there is none.
+    revision: i64,
+    ticket: Option<Ticket>,
+    /// This server's last write by a ticket.
+    spent: Option<(Ticket, Lease)>,
+    /// When it last tried to store the lease.
+    put_at: Instant,
+    /// As of when it last took the lease.
+    identity: Option<ClusterIdentity>,
 }
 
 /// Returns once the server is stopping and has released its lease.
 pub(super) async fn run(shared: &Shared, records: Records) {
     let ip = shared.address.ip();
-    let mut campaign = Campaign { shared, records, key: format!("{PREFIX}{ip}"), watcher: None };
+    let mut campaign = Campaign {
+        shared,
+        records,
+        key: format!("{PREFIX}{ip}"),
+        watcher: None,
+        revision: 0,
+        ticket: None,
+        spent: None,
+        put_at: Instant::now(),
+        identity: None,
+    };
     let mut fault = Fault::new(ip);
     loop {
         let step = shared.election.lock().step(Instant::now());
         let done = match step {
-            Step::Read => campaign.read().await,
-            Step::Write(lease, revision) => {
-                campaign.write(&lease, revision).await.inspect(|()| fault.clear())
-            }
+            Step::Read => campaign.poll().await,
+            Step::Write(lease, revision) => campaign.write(lease, revision).await.inspect(|()| fault.clear()),
             Step::Wait(_) if shared.stopping.load(Ordering::Relaxed) => return,
             Step::Wait(until) => {
                 // Not while it only waits to repeat the write that failed.
@@ -79,7 +111,10 @@ pub(super) async fn run(shared: &Shared, records: Records) {
             continue;
         };
         shared.election.lock().invalidate();
-        if error.is_transient() {
+        if matches!(error, Error::Deferred) {
+            fault.clear();
+            sleep(FAULT_INTERVAL).await;
+        } else if error.is_transient() {
             tracing::debug!(%error, "retrying a request for the virtual address");
             sleep(RETRY_INTERVAL).await;
         } else {
@@ -90,25 +125,136 @@ pub(super) async fn run(shared: &Shared, records: Records) {
 }
 
 impl Campaign<'_> {
-    async fn read(&self) -> Result<(), Error> {
-        let sent = Instant::now();
-        let record = self.request(self.records.get(&self.key)).await?;
-        self.observe(record, sent)
+    /// Reads the lease and the first ticket at one revision.
+    async fn read(&mut self) -> Result<(), Error> {
+        // "0" follows the "/" of the tickets.
+        let (key, range_end) = (self.key.clone().into(), format!("{}0", self.key).into());
+        let (sent, range) = (Instant::now(), RangeRequest { key, range_end, limit: 2, ..Default::default() });
+        let found = self.request(self.records.store().range(range)).await?.kvs;
+        self.ticket = found.iter().find_map(|kv| {
+            let number = std::str::from_utf8(&kv.key).ok()?.strip_prefix(&self.key)?.strip_prefix('/')?;
+            Some(Ticket { number: number.parse::<u8>().ok()?.into(), revision: kv.mod_revision })
+        });
+        let lease = found.into_iter().find(|kv| kv.key == self.key.as_bytes());
+        self.observe(lease.map(|kv| Record { value: kv.value, revision: kv.mod_revision }), sent)
     }
 
-    async fn write(&self, lease: &Lease, revision: i64) -> Result<(), Error> {
-        // Only before the cluster's first use of it: a failover must not depend on what else is on the link.
-        let is_first_use = revision == 0 && self.shared.held_until().is_none();
-        if is_first_use && self.shared.address.is_in_use().await {
-            self.read().await?;
-            // Another server may just have taken it.
-            return if self.shared.election.lock().revision() == 0 { Err(Error::InUse) } else { Ok(()) };
+    /// Reads, and stores a lease that this server holds by a ticket once there is space again.
+    async fn poll(&mut self) -> Result<(), Error> {
+        self.read().await?;
+        let Some(lease) = self.own_lease().filter(|_| self.is_by_ticket()) else { return Ok(()) };
+        if self.put_at.elapsed() < NO_SPACE_INTERVAL {
+            return Ok(());
         }
-        let (sent, value) = (Instant::now(), serde_json::to_vec(lease)?);
-        match self.request(self.records.put_at(&self.key, revision, value.into())).await? {
-            None => self.read().await,
-            written => self.observe(written, sent),
+        match self.put(&lease).await {
+            Err(error) if error.is_no_space() => Ok(()),
+            written => written,
         }
+    }
+
+    async fn write(&mut self, mut lease: Lease, revision: i64) -> Result<(), Error> {
+        let (is_own, is_held) = (self.shared.election.lock().is_own(&lease), self.own_lease().is_some());
+        if is_own {
+            if !is_held && self.shared.held_until().is_none() && !self.may_take(revision).await? {
+                return Ok(());
+            }
+            lease.set_identity(self.identity.clone());
+        }
+        // A holder cannot respond to a contest that involves a ticket, so only a silent one is contested.
+        let (is_contest, is_by_ticket) = (lease.state == State::Contested, self.is_by_ticket());
+        if is_contest && is_by_ticket {
+            self.require_silence().await?;
+        }
+        let no_space = match self.put(&lease).await {
+            Err(error) if error.is_no_space() => error,
+            written => return written,
+        };
+        if is_own && is_held && is_by_ticket {
+            return Err(Error::Deferred);
+        }
+        if is_contest && !is_by_ticket {
+            self.require_silence().await?;
+        }
+        let next = self.ticket.and_then(|ticket| ticket.next_for(&lease)).ok_or(no_space)?;
+        self.spend(next, lease).await
+    }
+
+    /// Checks that the address is free before its first use in this cluster and epoch: another's lease came with a
+    /// snapshot, and its holder may still run. A failover must not depend on what else is on the link.
+    async fn may_take(&mut self, revision: i64) -> Result<bool, Error> {
+        self.identity = self.request(ClusterIdentity::stored(&self.records)).await?;
+        let former = self.shared.election.lock().lease().and_then(Lease::identity);
+        if former.is_some() && former == self.identity || !self.shared.address.is_in_use().await {
+            return Ok(true);
+        }
+        let ticket = self.ticket;
+        self.read().await?;
+        // Another server may just have taken it.
+        let is_unchanged = self.shared.election.lock().revision() == revision && self.ticket == ticket;
+        if is_unchanged { Err(Error::InUse) } else { Ok(false) }
+    }
+
+    async fn require_silence(&self) -> Result<(), Error> {
+        let end = Instant::now() + SILENCE;
+        while Instant::now() < end {
+            if self.shared.address.is_in_use().await {
+                return Err(Error::Deferred);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Stores the lease, and all tickets if one is missing.
+    async fn put(&mut self, lease: &Lease) -> Result<(), Error> {
+        let (sent, value) = (Instant::now(), Bytes::from(serde_json::to_vec(lease)?));
+        self.put_at = sent;
+        if self.revision != 0 && self.ticket.is_some_and(|ticket| ticket.number == 0) {
+            return match self.request(self.records.put_at(&self.key, self.revision, value)).await? {
+                None => self.read().await,
+                written => self.observe(written, sent),
+            };
+        }
+        let mut changes = self.unchanged();
+        changes.push(Change::Put(self.key.clone(), value));
+        changes.extend((0..=tickets::LAST).map(|number| Change::Put(self.ticket_key(number), Bytes::new())));
+        self.request(self.records.change(&changes)).await?;
+        self.read().await
+    }
+
+    /// Deletes the stored lease and the tickets before `next`, which stands for `lease`.
+    async fn spend(&mut self, next: Ticket, lease: Lease) -> Result<(), Error> {
+        let (mut changes, first) = (self.unchanged(), self.ticket.map_or(0, |ticket| ticket.number));
+        changes.push(Change::Delete(self.key.clone()));
+        changes.extend((first..next.number).map(|number| Change::Delete(self.ticket_key(number))));
+        self.shared.election.lock().shorten(Instant::now() + tickets::DURATION);
+        if self.request(self.records.change(&changes)).await? {
+            self.spent = Some((next, lease));
+        }
+        self.read().await
+    }
+
+    /// The conditions that the lease and the tickets are as they were read.
+    fn unchanged(&self) -> Vec<Change> {
+        let Ticket { number, revision } =
+            self.ticket.unwrap_or(Ticket { number: tickets::LAST, revision: 0 });
+        vec![
+            Change::Expect(self.key.clone(), self.revision),
+            Change::Expect(self.ticket_key(number), revision),
+        ]
+    }
+
+    fn ticket_key(&self, number: usize) -> String {
+        format!("{}/{number:02}", self.key)
+    }
+
+    fn is_by_ticket(&self) -> bool {
+        self.revision == 0 && self.ticket.is_some_and(|ticket| ticket.number > 0)
+    }
+
+    fn own_lease(&self) -> Option<Lease> {
+        let election = self.shared.election.lock();
+        election.lease().filter(|lease| election.is_own(lease)).cloned()
     }
 
     /// A request is abandoned when the leader changes: the old one may never respond, and the time of an election
@@ -127,9 +273,11 @@ impl Campaign<'_> {
         Ok(response)
     }
 
-    fn observe(&self, record: Option<Record>, sent: Instant) -> Result<(), Error> {
+    fn observe(&mut self, record: Option<Record>, sent: Instant) -> Result<(), Error> {
+        self.revision = record.as_ref().map_or(0, |record| record.revision);
         let record =
             record.map(|record| decode(&record.value).map(|lease| (lease, record.revision))).transpose()?;
+        let record = record.or_else(|| self.ticket?.record(self.spent.as_ref()));
         self.shared.election.lock().observe(record, sent, Instant::now());
         Ok(())
     }

@@ -14,9 +14,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::identity::ClusterIdentity;
+
 pub(super) const VERSION: u32 = 1;
 pub(super) const MIN_DURATION: Duration = Duration::from_secs(5);
-const MAX_DURATION: Duration = Duration::from_secs(30);
+pub(super) const MAX_DURATION: Duration = Duration::from_secs(30);
 /// The time for an expired holder's kernel to remove the address.
 pub(super) const TAKEOVER_MARGIN: Duration = Duration::from_secs(2);
 /// Between two renewals, and between two reads.
@@ -41,12 +43,17 @@ pub(super) struct Lease {
     /// When it sent the write, since its start.
     renewed_ms: u64,
     duration_ms: u32,
-    state: State,
+    pub(super) state: State,
+    /// The cluster and epoch in which it was taken. Earlier releases write neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster_id: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    epoch: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum State {
+pub(super) enum State {
     /// The holder extends it by reading it.
     Uncontested,
     /// Another server waits for it. It lasts from this write, and the holder must renew it.
@@ -58,7 +65,34 @@ enum State {
 }
 
 impl Lease {
-    fn duration(&self) -> Duration {
+    /// A released lease of no known process. `term` distinguishes it from others.
+    pub(super) fn anonymous(term: u64) -> Lease {
+        Lease {
+            version: VERSION,
+            node: String::new(),
+            process: u64::MAX,
+            term,
+            renewed_ms: 0,
+            duration_ms: 0,
+            state: State::Released,
+            cluster_id: None,
+            epoch: None,
+        }
+    }
+
+    pub(super) fn with(self, state: State, duration: Duration) -> Lease {
+        Lease { state, duration_ms: duration.as_millis() as u32, ..self }
+    }
+
+    pub(super) fn identity(&self) -> Option<ClusterIdentity> {
+        Some(ClusterIdentity { id: self.cluster_id.clone()?, epoch: self.epoch? })
+    }
+
+    pub(super) fn set_identity(&mut self, identity: Option<ClusterIdentity>) {
+        (self.cluster_id, self.epoch) = identity.map(|identity| (identity.id, identity.epoch)).unzip();
+    }
+
+    pub(super) fn duration(&self) -> Duration {
         Duration::from_millis(self.duration_ms.into())
     }
 
@@ -128,6 +162,16 @@ impl Election {
     /// The record's revision; 0 if there is none.
     pub(super) fn revision(&self) -> i64 {
         self.record.as_ref().map_or(0, |(_, revision)| *revision)
+    }
+
+    /// The lease as it was last seen.
+    pub(super) fn lease(&self) -> Option<&Lease> {
+        self.record.as_ref().map(|(lease, _)| lease)
+    }
+
+    /// A shorter lease binds from before it is written: it may be stored without a response.
+    pub(super) fn shorten(&mut self, until: Instant) {
+        self.held_until = self.held_until.min(Some(until));
     }
 
     /// Whether another server's lease was seen to have expired.
@@ -205,7 +249,7 @@ impl Election {
         }
     }
 
-    fn is_own(&self, lease: &Lease) -> bool {
+    pub(super) fn is_own(&self, lease: &Lease) -> bool {
         (lease.process, lease.term) == (self.process, self.term)
     }
 
@@ -258,9 +302,10 @@ impl Election {
             renewed_ms: (now - self.started).as_millis() as u64,
             duration_ms: self.duration_ms(),
             state,
+            cluster_id: None,
+            epoch: None,
         };
-        // A shorter lease binds from now on: it may be stored without a response.
-        self.held_until = self.held_until.min(Some(now + lease.duration()));
+        self.shorten(now + lease.duration());
         Step::Write(lease, self.revision())
     }
 }

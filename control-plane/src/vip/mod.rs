@@ -3,6 +3,7 @@
 //!
 //! * `election`: who may hold it, and until when.
 //! * `campaign`: the election's requests to the datastore.
+//! * `tickets`: the lease while the datastore is full.
 //! * `holder`: the address on this host, by [`skiff_network::vip`].
 //!
 //! Not implemented: BGP, and the floating addresses of clouds, which need a router's or a provider's credentials.
@@ -12,6 +13,7 @@ mod election;
 mod holder;
 #[cfg(test)]
 mod simulation;
+mod tickets;
 
 use std::fmt::Display;
 use std::net::IpAddr;

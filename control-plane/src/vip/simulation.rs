@@ -6,7 +6,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-use super::election::{Election, Lease, MIN_DURATION, Step, TAKEOVER_MARGIN};
+use super::election::{Election, Lease, MIN_DURATION, State, Step, TAKEOVER_MARGIN};
+use super::tickets::{self, Ticket};
 
 const TICK: Duration = Duration::from_millis(50);
 
@@ -20,7 +21,9 @@ struct Request {
     server: usize,
     sent: Instant,
     served_at: Instant,
+    /// The lease, and the version that it replaces.
     write: Option<(Lease, i64)>,
+    is_by_ticket: bool,
 }
 
 struct Server {
@@ -33,12 +36,18 @@ struct Server {
     latency: Duration,
     /// Until when its kernel may keep the address.
     address_until: Option<Instant>,
+    /// The version in its last response.
+    version: i64,
+    spent: Option<(Ticket, Lease)>,
 }
 
 struct Cluster {
     now: Instant,
     stored: Stored,
     revision: i64,
+    ticket: Ticket,
+    is_full: bool,
+    loses_pings: bool,
     unavailable_until: Instant,
     requests: Vec<Request>,
     servers: Vec<Server>,
@@ -52,6 +61,9 @@ impl Cluster {
             now,
             stored: None,
             revision: 0,
+            ticket: Ticket { number: 0, revision: 0 },
+            is_full: false,
+            loses_pings: false,
             unavailable_until: now,
             requests: Vec::new(),
             servers: Vec::new(),
@@ -74,6 +86,8 @@ impl Cluster {
             frozen_until: self.now,
             latency: TICK,
             address_until: None,
+            version: 0,
+            spent: None,
         });
     }
 
@@ -108,22 +122,37 @@ impl Cluster {
     fn serve(&mut self) {
         let (now, is_available) = (self.now, self.now >= self.unavailable_until);
         for request in self.requests.extract_if(.., |request| is_available && request.served_at <= now) {
-            let response = match request.write {
-                None => Some(self.stored.clone()),
-                Some((lease, expected)) if expected == self.stored.as_ref().map_or(0, |stored| stored.1) => {
+            let server = &mut self.servers[request.server];
+            let is_awaited = server.waiting == Some(request.sent);
+            let succeeded = match request.write {
+                None => true,
+                Some((_, expected)) if expected != self.revision => false,
+                Some((lease, _)) if request.is_by_ticket => {
+                    self.ticket.next_for(&lease).is_some_and(|next| {
+                        (self.stored, self.ticket, self.revision) = (None, next, self.revision + 1);
+                        if is_awaited {
+                            server.spent = Some((next, lease));
+                        }
+                        true
+                    })
+                }
+                Some((lease, _)) => {
                     self.revision += 1;
                     self.stored = Some((lease, self.revision));
-                    Some(self.stored.clone())
+                    self.ticket = Ticket { number: 0, revision: self.revision };
+                    true
                 }
-                Some(_) => None,
             };
-            if self.servers[request.server].waiting == Some(request.sent) {
-                self.servers[request.server].response = Some(response);
+            if is_awaited {
+                let record = self.stored.clone().or_else(|| self.ticket.record(server.spent.as_ref()));
+                (server.response, server.version) = (Some(succeeded.then_some(record)), self.revision);
             }
         }
     }
 
     fn step(&mut self, index: usize) {
+        let answers = !self.loses_pings && self.holder().is_some();
+        let has_lease = self.stored.is_some();
         let (now, server) = (self.now, &mut self.servers[index]);
         if now < server.frozen_until {
             return;
@@ -141,11 +170,16 @@ impl Cluster {
         if server.waiting.is_none() {
             let write = match server.election.step(now) {
                 Step::Read => None,
-                Step::Write(lease, revision) => Some((lease, revision)),
+                Step::Write(Lease { state: State::Contested, .. }, _) if answers && !has_lease => None,
+                Step::Write(lease, _) => Some((lease, server.version)),
                 Step::Wait(until) => return assert!(until > now, "a busy loop"),
             };
             server.waiting = Some(now);
-            self.requests.push(Request { server: index, sent: now, served_at: now + server.latency, write });
+            let (served_at, is_by_ticket) = (now + server.latency, self.is_full && write.is_some());
+            if is_by_ticket {
+                server.election.shorten(now + tickets::DURATION);
+            }
+            self.requests.push(Request { server: index, sent: now, served_at, write, is_by_ticket });
         }
     }
 
@@ -234,30 +268,44 @@ fn only_the_first_of_recurring_stalls_interrupts_the_holder() {
 #[test]
 fn a_deleted_record_is_written_again_by_its_holder() {
     let mut cluster = Cluster::new(3);
-    cluster.stored = None;
+    (cluster.stored, cluster.revision) = (None, cluster.revision + 1);
     assert_eq!(cluster.run(seconds(30)), [Some(0)]);
 }
 
 #[test]
+fn a_full_datastore_keeps_the_holder_and_replaces_one_that_fails_or_stops() {
+    let mut cluster = Cluster::new(2);
+    cluster.is_full = true;
+    assert_eq!(cluster.run(seconds(600)), [Some(0)]);
+    cluster.freeze(0, seconds(40));
+    assert_eq!(cluster.run(seconds(60)), [Some(0), None, Some(1)]);
+    cluster.resign(1);
+    assert_eq!(cluster.run(seconds(2)), [None, Some(0)]);
+}
+
+#[test]
 fn random_faults_never_make_two_holders_and_end_with_one() {
-    for seed in 0..100 {
+    for seed in 0..200 {
         println!("seed {seed}");
         let (mut random, mut cluster) = (StdRng::seed_from_u64(seed), Cluster::new(3));
         for _ in 0..200 {
             let server: usize = random.random_range(0..3);
             let time = TICK * random.random_range(1..300_u32);
-            match random.random_range(0..12_u32) {
+            match random.random_range(0..14_u32) {
                 0 | 1 => cluster.freeze(server, time),
                 2 => cluster.unavailable_until = cluster.now + time,
                 3 => cluster.servers[server].latency = time,
                 4 | 5 => cluster.abandon(server),
                 6 => cluster.resign(server),
                 7 | 8 => cluster.servers[server].latency = TICK,
+                9 => cluster.is_full = !cluster.is_full && seed % 2 == 0,
+                10 => cluster.loses_pings = !cluster.loses_pings,
                 _ => _ = cluster.servers[server].election.set_candidate(true),
             }
             cluster.run(TICK * random.random_range(1..60_u32));
         }
         cluster.set_latency(TICK);
+        cluster.is_full = false;
         cluster.servers[0].election.set_candidate(true);
         cluster.run(seconds(90));
         assert!(matches!(cluster.run(seconds(30))[..], [Some(_)]));

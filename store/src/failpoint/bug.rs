@@ -10,12 +10,24 @@ pub enum Bug {
     SqlWritesToFencedPrimary,
     /// An SQL store takes a commit for replicated because it is visible.
     SqlTrustsVisibleCommit,
+    /// Retention takes the snapshots of another cluster for its own.
+    PrunesForeignSnapshots,
+    /// A server that has held a cluster serves an empty datastore.
+    ServesEmptyDatastore,
+    /// A running server keeps serving when it meets a newer epoch of its cluster.
+    IgnoresNewerEpoch,
 }
 
 impl Bug {
     /// All of them.
-    pub const ALL: &[Bug] =
-        &[Bug::SqlReplicaCompactsAhead, Bug::SqlWritesToFencedPrimary, Bug::SqlTrustsVisibleCommit];
+    pub const ALL: &[Bug] = &[
+        Bug::SqlReplicaCompactsAhead,
+        Bug::SqlWritesToFencedPrimary,
+        Bug::SqlTrustsVisibleCommit,
+        Bug::PrunesForeignSnapshots,
+        Bug::ServesEmptyDatastore,
+        Bug::IgnoresNewerEpoch,
+    ];
 
     /// Its name.
     pub const fn name(self) -> &'static str {
@@ -23,6 +35,9 @@ impl Bug {
             Bug::SqlReplicaCompactsAhead => "bug-sql-replica-compacts-ahead",
             Bug::SqlWritesToFencedPrimary => "bug-sql-writes-to-fenced-primary",
             Bug::SqlTrustsVisibleCommit => "bug-sql-trusts-visible-commit",
+            Bug::PrunesForeignSnapshots => "bug-prunes-foreign-snapshots",
+            Bug::ServesEmptyDatastore => "bug-serves-empty-datastore",
+            Bug::IgnoresNewerEpoch => "bug-ignores-newer-epoch",
         }
     }
 }

@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use chrono::DateTime;
+use skiff_control_plane::identity::ClusterIdentity;
 use skiff_control_plane::pki::DAY;
 use skiff_control_plane::snapshots::SnapshotFile;
+use skiff_control_plane::startup::QUORUM_REMEDY;
 use skiff_control_plane::supervisor::Role;
 use skiff_control_plane::supervisor::status::{EMBEDDED, EXTERNAL_ETCD, ServerStatus, Validity};
 
@@ -25,8 +27,6 @@ const MAX_LAG: i64 = 5000;
 /// A CA is a problem this long before it expires, or in the last third of a shorter lifetime. Other certificates
 /// are renewed at that time, and are a problem once half of it has passed.
 const CA_NOTICE: Duration = Duration::from_secs(120 * DAY.as_secs());
-const QUORUM_REMEDY: &str = "Start or reconnect the other servers. If most are gone for good, stop the rest and run \
-                             on one: skiff server --cluster-reset";
 
 /// What the host and the servers have told. Nodes and add-ons are `None` if nobody was asked.
 pub(crate) struct Observed {
@@ -73,6 +73,7 @@ pub(crate) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> R
     let is_available = servers.iter().any(Server::serves_api);
     let mut assessment = Assessment { observed, policy, now, newest, is_available, problems: Vec::new() };
     let (rows, datastore) = (assessment.servers(), assessment.datastore());
+    let cluster = assessment.cluster(&rows);
     assessment.server_faults();
     let (leaders, failure_tolerance) = (assessment.leaders(), assessment.failure_tolerance());
     let (snapshot, certificate) = (assessment.snapshot(), assessment.certificate());
@@ -99,6 +100,7 @@ pub(crate) fn report(observed: &Observed, policy: &Policy, now: SystemTime) -> R
         addons,
         failure_tolerance,
         leaders,
+        cluster,
     }
 }
 
@@ -156,7 +158,18 @@ impl Assessment<'_> {
                 row.state == ServerState::Down && !is_local && !local.is_agent && self.has_quorum();
             let remedy = is_removable
                 .then(|| format!("Start it or, if it is gone for good, run: skiff node delete {}", row.name));
+            // A server that starts without a quorum serves no status.
+            let awaits_quorum = is_local
+                && local.is_running
+                && self.newest.is_none()
+                && servers.iter().filter(|server| server.is_voter()).count() > 1;
+            let remedy = remedy.or_else(|| awaits_quorum.then(|| QUORUM_REMEDY.to_owned()));
             self.problem_with(Area::Servers, Some(&row.name), format!("server {} {state}", row.name), remedy);
+        }
+        if local.is_agent && !rows.is_empty() && rows.iter().all(|row| row.state == ServerState::Down) {
+            let remedy =
+                "If the servers' addresses have changed, restart this agent with a new one as --server.";
+            self.problem_with(Area::Servers, None, "no server answers".to_owned(), Some(remedy.to_owned()));
         }
         if !self.is_available && servers.iter().any(Server::is_ready) {
             self.problem(Area::Servers, None, "no server that is ready runs an API server".to_owned());
@@ -186,7 +199,30 @@ impl Assessment<'_> {
                 .zip(self.newest)
                 .map(|(own, newest)| newest.revision.saturating_sub(own.revision).max(0)),
             error,
+            cluster: server.status().and_then(|status| status.cluster.clone()),
         }
+    }
+
+    /// This host's cluster, in the latest epoch that a server reports.
+    fn cluster(&mut self, rows: &[ServerRow]) -> Option<ClusterIdentity> {
+        let mut own = self.observed.local.cluster.as_ref().or_else(|| self.newest?.cluster.as_ref())?.clone();
+        for (row, cluster) in rows.iter().filter_map(|row| Some((row, row.cluster.as_ref()?))) {
+            if cluster.id == own.id {
+                own.epoch = own.epoch.max(cluster.epoch);
+                continue;
+            }
+            let message =
+                format!("server {} at {} serves cluster {}, not {}", row.name, row.url, cluster.id, own.id);
+            let remedy = "Stop the servers of the wrong cluster. To join one to the other, rename server in its data \
+                          directory, and start it with the right --server or --datastore-endpoint.";
+            self.problem_with(
+                self.policy.area_of_unread_status(),
+                Some(&row.name),
+                message,
+                Some(remedy.to_owned()),
+            );
+        }
+        Some(own)
     }
 
     fn has_quorum(&self) -> bool {

@@ -253,3 +253,26 @@ fn a_ready_node_degrades_by_its_faults_conditions_and_tunnels() {
         "{page}"
     );
 }
+
+#[test]
+fn the_cluster_is_shown_and_servers_must_agree_on_its_id() {
+    let of = |name, id, epoch: u64| server(name, json!({"cluster": {"id": id, "epoch": epoch}}));
+    let mut observed = cluster(vec![server("s1", json!({})), of("s2", "a", 7), of("s3", "a", 5)]);
+    let shown = report(&observed, &Policy::default(), now());
+    assert_eq!((shown.health, &json!(shown)["cluster"]), (Health::Healthy, &json!({"id": "a", "epoch": 7})));
+    assert!(text::page(&shown).contains("a, epoch 7"));
+    observed.servers[1] = of("s2", "b", 7);
+    assert_eq!(
+        problems(&observed, &Policy::default()),
+        ["server s2 at https://s2:6443 serves cluster b, not a"]
+    );
+}
+
+#[test]
+fn a_server_that_starts_without_its_peers_names_the_ways_to_a_quorum() {
+    let down =
+        ["s1", "s2"].map(|name| Server { answer: Err("timed out".to_owned()), ..server(name, json!({})) });
+    let local = Local { is_running: true, url: Some(down[0].url.clone()), ..Local::default() };
+    let page = text::page(&report(&Observed { local, ..cluster(down.into()) }, &Policy::default(), now()));
+    assert!(page.contains("--server") && page.contains("--cluster-reset"), "{page}");
+}

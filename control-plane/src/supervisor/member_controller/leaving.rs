@@ -21,6 +21,11 @@ pub(super) async fn mark(records: &Records, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
+/// Whether a server was marked after it had registered at this revision.
+pub(super) async fn is_marked(records: &Records, name: &str, registered: i64) -> Result<bool, Error> {
+    Ok(records.get(&format!("{PREFIX}{name}")).await?.is_some_and(|mark| mark.revision > registered))
+}
+
 /// Unregisters the marked servers that have stopped, but not the one named `own`.
 pub(super) async fn sweep(supervisor: &Supervisor, registry: &Registry, own: &str) -> Result<(), Error> {
     let records = &supervisor.records;

@@ -6,7 +6,7 @@ use skiff_kube::{Object, conditions};
 use skiff_store::pb::etcdserverpb as pb;
 
 use crate::join::ServerUrl;
-use crate::node_roles::ETCD;
+use crate::node_roles::{CONTROL_PLANE, ETCD};
 
 const FINALIZER: &str = "wrangler.cattle.io/managed-etcd-controller";
 /// On every Node in a restored K3s datastore. Nothing else would remove it.
@@ -62,6 +62,17 @@ pub(super) fn set_finalizers(node: &mut Node, is_needed: bool) {
         }
     } else if is_needed && !node.has_finalizer(FINALIZER) {
         node.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
+    }
+}
+
+/// Removes the roles and the finalizer from the Node of a former server that is now an agent.
+pub(super) fn demote(node: &mut Node) {
+    if node.has_finalizer(FINALIZER) {
+        node.metadata.finalizers.iter_mut().for_each(|all| all.retain(|name| name != FINALIZER));
+        node.metadata
+            .labels
+            .iter_mut()
+            .for_each(|all| all.retain(|key, _| key != CONTROL_PLANE && key != ETCD));
     }
 }
 

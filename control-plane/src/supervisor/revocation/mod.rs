@@ -8,7 +8,7 @@ mod filter;
 mod record;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::Extensions;
@@ -36,6 +36,8 @@ pub(super) enum CheckError {
     Deleted,
     /// Another machine has joined under its name.
     Replaced,
+    /// It was issued by another cluster with the same CAs.
+    OtherCluster,
     /// The datastore could not be read.
     Unavailable,
 }
@@ -53,6 +55,11 @@ impl CheckError {
             CheckError::Replaced => HttpError::node_password(format!(
                 "the node {node} was deleted, and has joined again with another password"
             )),
+            // A node stops its pods after a 401, and waits after a 503.
+            CheckError::OtherCluster => HttpError::unavailable(format!(
+                "the node {node} belongs to another cluster with the same CAs, and keeps its pods: restore that \
+                 cluster, or delete agent/joined.json on the node and restart it to join this one"
+            )),
             CheckError::Unavailable => HttpError::unavailable("the datastore is unavailable"),
         }
     }
@@ -66,17 +73,22 @@ pub(super) fn credential(extensions: &Extensions) -> Option<NodeCredential> {
 /// This server's view of the revocations.
 pub(super) struct Revocations {
     records: Records,
+    /// The ID of this cluster.
+    pub(super) cluster: OnceLock<String>,
     /// By node name; `None` until they are listed.
     cache: watch::Sender<Option<HashMap<String, Revocation>>>,
 }
 
 impl Revocations {
     pub(super) fn new(records: Records) -> Arc<Revocations> {
-        Arc::new(Revocations { records, cache: watch::Sender::new(None) })
+        Arc::new(Revocations { records, cluster: OnceLock::new(), cache: watch::Sender::new(None) })
     }
 
     /// Checks a certificate. Only the datastore refuses one: the cache may not have seen the node join again.
     pub(super) async fn check(&self, credential: &NodeCredential) -> Result<(), CheckError> {
+        if self.cluster.get().zip(credential.cluster.as_ref()).is_some_and(|(own, theirs)| own != theirs) {
+            return Err(CheckError::OtherCluster);
+        }
         if self.cache_accepts(credential) {
             return Ok(());
         }
@@ -171,7 +183,7 @@ mod tests {
                 Some(password) => Some(node_password::machine("n1", password.to_owned()).await.unwrap()),
                 None => None,
             };
-            let credential = NodeCredential { node: "n1".to_owned(), machine, not_before: 0 };
+            let credential = NodeCredential { node: "n1".to_owned(), machine, cluster: None, not_before: 0 };
             accepted.push(revocations.check(&credential).await.is_ok());
         }
         accepted

@@ -1,0 +1,158 @@
+//! The cluster's ID and epoch: a server serves no other data than its own unasked, and the older of two epochs stops.
+
+use skiff_control_plane::identity::ClusterIdentity;
+use skiff_control_plane::layout::Layout;
+use skiff_test_support::Scratch;
+
+use super::hosts::{Host, Lab, eventually};
+use super::{FIRST, cluster, cluster_with};
+
+fn held(host: &Host) -> ClusterIdentity {
+    ClusterIdentity::held(&Layout::new(&host.dir.join("data"))).unwrap().unwrap()
+}
+
+/// Runs a script in the host's directory, with `skiff` as a command.
+fn run(host: &Host, script: &str) -> String {
+    host.script(&format!(
+        "cd {}; skiff() {{ {} \"$@\"; }}; {script}",
+        host.dir.display(),
+        env!("CARGO_BIN_EXE_skiff")
+    ))
+}
+
+fn serve(host: &mut Host, flags: &[&str]) -> ClusterIdentity {
+    host.start(flags);
+    host.ready();
+    held(host)
+}
+
+/// Waits for an exit with this cause; returns the `--accept-datastore` that it advises.
+#[track_caller]
+fn refusal(host: &mut Host, cause: &str) -> String {
+    let (code, log) = host.ended();
+    assert!(code == Some(1) && log.contains(cause), "no {cause:?}: {log}");
+    log.split_whitespace()
+        .rfind(|word| word.starts_with("--accept-datastore="))
+        .unwrap_or_default()
+        .to_owned()
+}
+
+#[track_caller]
+fn refused(host: &mut Host, flags: &[&str], cause: &str) -> String {
+    host.start(flags);
+    let advice = refusal(host, cause);
+    assert!(!host.log().contains("ready: "), "{}", host.log());
+    advice
+}
+
+#[test]
+fn a_server_follows_its_data_and_serves_no_other_unasked() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    host.configure("token: secret");
+    let first = serve(&mut host, &[]);
+    let dir = host.dir.display().to_string();
+    host.etcdctl(&format!("snapshot save {dir}/early")).unwrap();
+    host.etcdctl("put later yes").unwrap();
+    run(
+        &host,
+        "openssl req -new -newkey ed25519 -nodes -keyout node.key -subj /CN=n1 -outform DER -out node.csr 2>&1",
+    );
+    host.curl(&format!(
+        "-u node:secret -H k3s-node-name:n1 -H k3s-node-password:p --data-binary @{dir}/node.csr -o {dir}/node.crt \
+         {FIRST}/v1-k3s/client-kubelet.crt"
+    ));
+    let pods = |host: &Host| {
+        let url = format!("{FIRST}/api/v1/pods?fieldSelector=spec.nodeName=n1");
+        host.curl(&format!(
+            "--cert {dir}/node.crt --key {dir}/node.key -o /dev/null -w '%{{http_code}}' '{url}'"
+        ))
+    };
+    assert_eq!(pods(&host), "200");
+    host.stop();
+
+    let [empty, outdated, moved] =
+        ["empty", "outdated", "moved"].map(|name| format!("--datastore-endpoint=sqlite://{dir}/{name}.db"));
+    let early_advice = refused(&mut host, &[&empty], "is empty");
+    run(&host, "skiff datastore migrate --from early --to sqlite://outdated.db");
+    refused(&mut host, &[&outdated], "outdated copy");
+    run(&host, "mv data/server/db unmounted");
+    refused(&mut host, &[], "the embedded datastore is empty");
+    run(&host, "mv -T unmounted data/server/db");
+
+    run(&host, "skiff datastore migrate --from data/server/db/etcd --to sqlite://moved.db");
+    let second = serve(&mut host, &[&moved]);
+    assert!(second.id == first.id && second.epoch > first.epoch, "{first}; {second}");
+    assert_eq!(pods(&host), "200");
+    host.stop();
+    refused(&mut host, &[], "earlier epoch");
+
+    let advice = refused(&mut host, &[&empty, &early_advice], "is empty");
+    assert_ne!(serve(&mut host, &[&empty, &advice]).id, first.id);
+    assert_eq!(pods(&host), "503", "a node of the old cluster would stop its pods");
+    host.stop();
+    refused(&mut host, &[&moved, &advice], "another cluster");
+}
+
+#[test]
+fn the_older_epoch_stops_keeps_its_data_and_can_be_chosen_again() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let (mut old, mut new) = (lab.host(1), lab.host(2));
+    let first = serve(&mut old, &["--token=secret"]);
+    old.etcdctl(&format!("snapshot save {}/snapshot", scratch.path().display())).unwrap();
+    old.etcdctl("put later yes").unwrap();
+    let restore = "skiff etcd-snapshot restore ../snapshot --token=secret";
+    let (mut copy, declared) = (lab.host(3), lab.host(4));
+    assert!(run(&copy, restore).contains("WARNING: the cluster is still running"));
+    assert_ne!(serve(&mut copy, &[]).id, first.id);
+    copy.stop();
+
+    old.stop();
+    run(&declared, &format!("{restore} --cluster-reset-new-id"));
+    assert_ne!(held(&declared).id, first.id);
+    run(&new, restore);
+    assert_eq!(serve(&mut old, &[]), first);
+    // Only the new side knows the other's address.
+    let second = serve(&mut new, &[]);
+    refusal(&mut old, "--server https://10.77.0.2:6443");
+    new.stop();
+    let advice = refused(&mut old, &[], "continues without it");
+
+    let third = serve(&mut old, &[&advice]);
+    assert!(third.id == first.id && third.epoch > second.epoch, "{second}; {third}");
+    new.start(&["--server", FIRST]);
+    eventually("it has joined", || match new.etcdctl("get later --print-value-only")?.trim() {
+        "yes" if held(&new) == third => Ok(()),
+        _ => Err(new.log()),
+    });
+}
+
+#[test]
+fn a_replaced_server_rejoins_although_its_configured_token_was_rotated() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let mut hosts = cluster(&lab, 2);
+    run(&hosts[0], "skiff token rotate --new-token=the-second-token");
+    eventually("both have it", || {
+        Some(()).filter(|()| hosts[1].read("token").contains("second")).ok_or(String::new())
+    });
+    hosts.iter_mut().for_each(Host::kill);
+    run(&hosts[0], "skiff server --cluster-reset");
+    assert_eq!(serve(&mut hosts[0], &[]), serve(&mut hosts[1], &["--server", FIRST]));
+}
+
+#[test]
+fn no_cluster_is_created_while_its_virtual_address_answers() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let flags = ["--control-plane-vip=10.77.0.100"];
+    let hosts = cluster_with(&lab, 1, "token: secret", &flags);
+    let mut wiped = lab.host(2);
+    refused(&mut wiped, &flags, "--server https://10.77.0.100:6443");
+    assert_eq!(
+        serve(&mut wiped, &[flags[0], "--token=secret", "--server=https://10.77.0.100:6443"]),
+        held(&hosts[0])
+    );
+}
