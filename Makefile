@@ -118,6 +118,11 @@ sql-failover: deps-test $(if $(BINARY),,quick) runtime ## Fails PostgreSQL, Mari
 	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
 	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ $(if $(BINARY),--binary "$(BINARY)") $(ARGS)
 
+.PHONY: recovery
+recovery: deps-test $(if $(BINARY),,quick) runtime ## Draws an owner's commands and mishaps, and checks cluster and backups; ARGS="--help" for more.
+	$(WITH_ROCKSDB) scripts/quick.sh jepsen-tests $(CARGO_FLAGS)
+	$(CARGO_TARGET_DIR)/quick/jepsen-tests $@ $(if $(BINARY),--binary "$(BINARY)") $(ARGS)
+
 differential: quick ## Compares 10,000 answers with a real kube-apiserver's; ARGS="--seed 2" draws others.
 	@$(AS_ROOT) tests/differential/compare.sh $(CARGO_TARGET_DIR)/quick/skiff $(ARGS)
 

@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         Command::CheckCluster { file, report } => drive::cluster::check_file(&file, report.as_deref()),
         Command::BenchFailover(options) => drive::cluster::bench(&options),
         Command::SqlFailover(options) => drive::failover::run_seeds(&options),
+        Command::Recovery(options) => drive::recovery::run_seeds(&options),
         Command::List => {
             print!("{}", drive::list());
             Ok(true)

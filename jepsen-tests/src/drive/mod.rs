@@ -8,12 +8,14 @@ mod decode;
 mod encode;
 pub(crate) mod failover;
 mod fleet;
+mod machine;
 mod nemesis;
 mod options;
 mod plan;
 mod plant;
 mod quick;
 mod recorder;
+pub(crate) mod recovery;
 mod reload;
 mod run;
 use skiff_test_support::databases as servers;
@@ -51,5 +53,7 @@ pub(crate) fn list() -> String {
         "nemeses of `sql-failover`:",
         &mut nemeses.iter().map(|(name, about)| (name.as_str(), about.as_str())),
     );
+    let steps = batch::describe::<recovery::Kind>();
+    table("steps of `recovery`:", &mut steps.iter().map(|(name, about)| (name.as_str(), about.as_str())));
     text
 }

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 
 use super::plant::Plant;
 use super::target::Target;
-use super::{cluster, failover};
+use super::{cluster, failover, recovery};
 
 /// Injects faults into stores that implement the etcd API, or into a whole cluster, and checks the client history for anomalies.
 #[derive(Debug, Parser)]
@@ -47,6 +47,8 @@ pub(crate) enum Command {
     BenchFailover(cluster::BenchOptions),
     /// Fails PostgreSQL, MariaDB and Galera over below `skiff kine`, checks the history and measures the outage. Needs root.
     SqlFailover(failover::Options),
+    /// Draws sequences of an owner's commands and mishaps, and checks that none costs the cluster or its backups. Needs root.
+    Recovery(recovery::Options),
     /// Lists targets, workloads and nemeses.
     List,
 }

@@ -12,8 +12,7 @@ use super::decode;
 /// The names of the bugs that a debug build can put back: the harness links nothing of the product.
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../store/src/failpoint/bug.rs"]
-#[expect(clippy::enum_variant_names, reason = "the store exports it")]
-mod bug;
+pub(super) mod bug;
 
 /// Of writes and of deliveries, so many in a hundred go wrong.
 const OFTEN: u64 = 4;

@@ -9,6 +9,7 @@ mod page;
 mod series;
 mod summary;
 mod timeline;
+mod transcript;
 mod words;
 
 use std::io;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 pub use self::cluster::ClusterReport;
 pub use self::index::{IndexRow, index};
+pub use self::transcript::transcript;
 use crate::check::Verdict;
 use crate::history::History;
 

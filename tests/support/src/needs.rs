@@ -103,6 +103,8 @@ pub enum Need {
     Patroni,
     /// HAProxy.
     HaProxy,
+    /// SeaweedFS, an S3 server that checks signatures.
+    SeaweedFs,
 }
 
 /// What is missing, with its remedy. A skipped test unwinds with it.

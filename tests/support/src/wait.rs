@@ -42,19 +42,33 @@ impl Poll {
         self.until_from(self.interval, what, attempt)
     }
 
+    /// Like [`Poll::until`], for a caller to whom a timeout is a result.
+    ///
+    /// # Errors
+    /// The last one, when the time is up.
+    pub fn try_until<T, E>(self, attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+        self.retry(FIRST_PAUSE.min(self.interval), attempt)
+    }
+
     #[track_caller]
     fn until_from<T, E: Display>(
         self,
-        mut pause: Duration,
+        pause: Duration,
         what: &str,
-        mut attempt: impl FnMut() -> Result<T, E>,
+        attempt: impl FnMut() -> Result<T, E>,
     ) -> T {
+        match self.retry(pause, attempt) {
+            Ok(value) => value,
+            Err(last) => panic!("timed out waiting until {what}: {last}"),
+        }
+    }
+
+    fn retry<T, E>(self, mut pause: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
         let deadline = Instant::now() + self.timeout;
         loop {
             match attempt() {
-                Ok(value) => return value,
-                Err(last) if Instant::now() >= deadline => panic!("timed out waiting until {what}: {last}"),
-                Err(_) => std::thread::sleep(pause),
+                Err(_) if Instant::now() < deadline => std::thread::sleep(pause),
+                last => return last,
             }
             pause = (pause * 3 / 2).min(self.interval);
         }

@@ -14,7 +14,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("status {0}: {1}")]
     Status(u16, String),
     #[error("{0:?}")]
@@ -26,9 +26,9 @@ pub(super) enum Error {
 }
 
 /// The administrator's, in PEM.
-pub(super) struct Credentials {
-    pub(super) ca: String,
-    pub(super) certificate_and_key: String,
+pub(crate) struct Credentials {
+    pub(crate) ca: String,
+    pub(crate) certificate_and_key: String,
 }
 
 /// What a reflector reports.
@@ -42,13 +42,13 @@ pub(super) enum Seen {
 
 /// Its connections are in the network namespace of the thread that polls it.
 #[derive(Clone)]
-pub(super) struct Client {
+pub(crate) struct Client {
     http: reqwest::Client,
     url: watch::Sender<String>,
 }
 
 impl Client {
-    pub(super) fn new(url: String, credentials: &Credentials) -> Result<Client, Fault> {
+    pub(crate) fn new(url: String, credentials: &Credentials) -> Result<Client, Fault> {
         // Fails only where one is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder()
@@ -74,11 +74,11 @@ impl Client {
         Ok(execute(self.request(Method::GET, path).timeout(REQUEST_TIMEOUT)).await?.text().await?)
     }
 
-    pub(super) async fn get(&self, path: &str) -> Result<Value, Error> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, Error> {
         Ok(serde_json::from_str(&self.get_text(path).await?)?)
     }
 
-    pub(super) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
         let request = self.request(method, path).timeout(REQUEST_TIMEOUT).header("content-type", kind);
         Ok(serde_json::from_slice(&execute(request.body(body.to_string())).await?.bytes().await?)?)
@@ -153,7 +153,7 @@ pub(super) fn revision(object: &Value) -> Option<u64> {
     text(&object["metadata"]["resourceVersion"]).parse().ok()
 }
 
-pub(super) fn name_of(object: &Value) -> String {
+pub(crate) fn name_of(object: &Value) -> String {
     text(&object["metadata"]["name"]).to_owned()
 }
 

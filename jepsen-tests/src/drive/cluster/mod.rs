@@ -14,7 +14,7 @@
 //! A run lives on one thread in the lab's network namespace, and so does everything that it starts.
 
 mod bench;
-mod client;
+pub(super) mod client;
 mod experiment;
 mod fleet;
 mod nemesis;

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use super::machine::Machine;
+use crate::drive::machine::Machine;
 
 /// Why the primary changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

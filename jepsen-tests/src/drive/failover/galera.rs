@@ -6,8 +6,8 @@ use skiff_test_support::needs::Need;
 use skiff_testbed::{eventually, expect_eq, require};
 
 use super::database::{Cause, Database, Interruption};
-use super::machine::{Machine, quote};
 use super::mariadb::{self, execute, sql};
+use crate::drive::machine::{Machine, quote};
 
 pub(super) struct Galera {
     nodes: Vec<Machine>,

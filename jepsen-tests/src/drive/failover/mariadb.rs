@@ -6,7 +6,7 @@ use skiff_test_support::hosts::done;
 use skiff_test_support::needs::Need;
 
 use super::database::Interruption;
-use super::machine::{Machine, as_user, quote};
+use crate::drive::machine::{Machine, as_user, quote};
 
 /// In memory, on each host.
 const HOME: &str = "/run/mariadb";

@@ -7,7 +7,7 @@
 //! clients.rs              the workload, and the probes of each server
 //! servers.rs, route.rs    `skiff kine` under a supervisor; its way to the primary
 //! database.rs             what a nemesis asks of patroni.rs, semisync.rs and galera.rs
-//! machine.rs, mariadb.rs  a host that can fail; MariaDB on one
+//! mariadb.rs              MariaDB on one host
 //! ```
 //!
 //! A run lives on one thread in the lab's network namespace. As in the testbed, a host or a database that does not do
@@ -16,7 +16,6 @@
 mod clients;
 mod database;
 mod galera;
-mod machine;
 mod mariadb;
 mod nemesis;
 mod options;

@@ -14,7 +14,7 @@ use skiff_testbed::{eventually, expect_eq, require};
 use tokio::runtime::Handle;
 
 use super::database::{Cause, Database, Interruption};
-use super::machine::{Machine, as_user, quote};
+use crate::drive::machine::{Machine, as_user, quote};
 
 /// In memory, on each host.
 const HOME: &str = "/run/postgres";

@@ -6,8 +6,8 @@ use std::os::unix::net::UnixStream;
 use skiff_test_support::needs::Need;
 use skiff_testbed::{eventually, expect_eq};
 
-use super::machine::{Machine, as_user, quote};
 use super::options::{Kind, Route};
+use crate::drive::machine::{Machine, as_user, quote};
 
 /// The name that moves.
 pub(super) const NAME: &str = "db";

@@ -10,7 +10,6 @@ use skiff_testbed::Lab;
 use super::clients::{Clients, Failure};
 use super::database::Database;
 use super::galera::Galera;
-use super::machine::Machine;
 use super::nemesis::Scene;
 use super::options::{Kind, Replication};
 use super::patroni::Patroni;
@@ -18,6 +17,7 @@ use super::plan::Plan;
 use super::route::Router;
 use super::semisync::SemiSync;
 use super::servers::Server;
+use crate::drive::machine::Machine;
 use crate::drive::run::last_reads;
 use crate::drive::shared::Shared;
 

@@ -7,8 +7,8 @@ use skiff_test_support::hosts::done;
 use skiff_testbed::{eventually, expect_eq};
 
 use super::database::{Cause, Database, Interruption};
-use super::machine::Machine;
 use super::mariadb::{self, execute, sql};
+use crate::drive::machine::Machine;
 
 /// With a timeout of a day, the primary never falls back to asynchronous replication.
 const FLAGS: &str = "--log-bin=binlog --relay-log=relay --log-slave-updates --sync-binlog=1 --gtid-strict-mode \

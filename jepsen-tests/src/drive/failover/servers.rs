@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use skiff_testbed::{Host, Lab, SavedDisk};
 
-use super::machine::{Machine, quote};
 use super::options::Plant;
 use super::route::NAME;
 use crate::drive::batch::name;
+use crate::drive::machine::{Machine, quote};
 
 const DISK_MIB: u64 = 1024;
 const REPLICA: &str = "/var/lib/replica";
