@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use skiff_backup::place::{Folder, check_name};
+use skiff_backup::place::{Backend, Folder, check_name};
 use skiff_backup::{Info, Notes, Repository, Silent};
 use skiff_net::process::{DirLock, lock_for_reading};
 use skiff_raft::offline::{MemberFiles, MemberState};
@@ -200,7 +200,11 @@ async fn select_chain(
                 (scratch.to_owned(), "named".to_owned())
             }
         };
-        let beside = repository.clone().with_first(Arc::new(Folder::new(folder))).with_cluster(None);
+        let folder = Folder::new(folder);
+        // Another cluster may have a file of the same name in the repository.
+        let entry = folder.entry(&name).await.map_err(|error| error.to_string())?;
+        let cluster = entry.as_ref().and_then(skiff_backup::Entry::cluster);
+        let beside = repository.clone().with_first(Arc::new(folder)).with_cluster(cluster);
         let selection =
             Selection::new(&beside, &name, Until::End).await.map_err(|error| error.to_string())?;
         let chain = selection.chain().map_err(|error| error.to_string())?;

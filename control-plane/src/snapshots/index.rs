@@ -81,9 +81,19 @@ impl SnapshotIndex {
     }
 }
 
-/// As [`all_here`], without other clusters' snapshots: they are no backup of this one.
+/// As [`all_here`], without other clusters' snapshots: they are no backup of this one. Nor is a file of no known
+/// cluster that its node took before one of those.
 pub(crate) async fn listed_here(records: &Records) -> Result<Vec<SnapshotFile>, Error> {
-    Ok(all_here(records).await?.into_iter().filter(|file| !file.is_foreign()).collect())
+    let (foreign, mut files): (Vec<_>, Vec<_>) =
+        all_here(records).await?.into_iter().partition(SnapshotFile::is_foreign);
+    files.retain(|file| {
+        let follows = |other: &SnapshotFile| {
+            other.spec.node_name == file.spec.node_name
+                && other.status.creation_time >= file.status.creation_time
+        };
+        !file.status.ready_to_use || file.origin().is_some() || !foreign.iter().any(follows)
+    });
+    Ok(files)
 }
 
 /// The entries that parse, from this server's possibly stale copy of the data.

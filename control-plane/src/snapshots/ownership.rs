@@ -92,7 +92,9 @@ impl SnapshotManager {
             return;
         }
         match inspect(&places.only(place), entry).await {
-            Ok(inspected) => *entry = inspected,
+            Ok(inspected) if inspected.origin.is_some() => *entry = inspected,
+            // Servers that have not read it must arrive at the same record, or each rewrites the index.
+            Ok(_) => {}
             Err(error) => {
                 tracing::info!(%error, location = key.0, "failed to read which cluster a file belongs to; it is not pruned");
                 // It may be transient.

@@ -9,7 +9,7 @@ use skiff_backup::{Entry, Error, Info, Origin, Repository, Result, Target};
 use super::clusters::Clusters;
 use super::file::time;
 use super::name::{self, saved_as, stem};
-use super::origin::{inherit, inspect, samples};
+use super::origin::{epoch_start, inherit, inspect, samples};
 use crate::reset::{NEWEST, Until};
 
 /// Snapshots that several servers take within this many milliseconds count as equally new.
@@ -143,22 +143,46 @@ impl Selection {
             self.warnings.push(format!("{} cannot be shown to be of cluster {cluster}", self.name));
         }
         let skipped = self.skipped(chosen, selector, until)?;
-        self.warnings.extend(skipped);
+        let predecessor = self.predecessor(selector);
+        self.warnings.extend(skipped.into_iter().chain(predecessor));
         Ok(())
+    }
+
+    /// A warning about an unidentified snapshot from before the implied cluster, which may be an empty one in its place.
+    fn predecessor(&self, selector: &Selector<'_>) -> Option<String> {
+        let epochs = self.entries.iter().filter(|entry| entry.origin.is_some()).map(Entry::epoch);
+        let began = epoch_start(epochs.min()?).filter(|_| selector.cluster.is_none())?;
+        let older = self.entries.iter().rfind(|entry| {
+            entry.origin.is_none()
+                && entry.info.created < began
+                && selector.matches(entry)
+                && is_snapshot(entry)
+        })?;
+        Some(format!(
+            "{} is of a cluster that was created or reset at {}; the older {} may be of another one{}",
+            self.name,
+            time(began),
+            older.info.name,
+            older
+                .unreadable
+                .as_ref()
+                .map(|cause| format!(", and cannot be read: {cause}"))
+                .unwrap_or_default()
+        ))
     }
 
     /// A warning about the newest file that would have been a better match than `chosen`.
     fn skipped(&self, chosen: &Entry, selector: &Selector<'_>, until: Until) -> Result<Option<String>> {
         let is_later = |entry: &Entry| {
             let is_same_epoch = entry.origin.is_some() && entry.epoch() == chosen.epoch();
-            rank(entry) > rank(chosen)
-                || entry.info.created > chosen.info.created + if is_same_epoch { SKEW_MILLIS } else { 0 }
+            let skew = if is_same_epoch { SKEW_MILLIS } else { 0 };
+            rank(entry) > rank(chosen) || entry.info.created > chosen.info.created.saturating_add(skew)
         };
         let is_better = |entry: &&Entry| match until {
             Until::End => is_later(entry),
             Until::Time(at) => is_later(entry) && entry.info.created <= at && chosen.info.created <= at,
             Until::Revision(revision) => {
-                let first = entry.info.since.map_or(entry.info.revision, |since| since + 1);
+                let first = entry.info.since.map_or(entry.info.revision, |since| since.saturating_add(1));
                 entry.epoch() != chosen.epoch() && (first..=entry.info.revision).contains(&revision)
             }
         };

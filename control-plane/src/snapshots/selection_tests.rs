@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::json;
 use skiff_backup::place::{Backend, Folder, Told};
-use skiff_backup::{ByteStream, Error, Info, Result};
+use skiff_backup::{ByteStream, Error, Info, Result, Silent};
 
 use super::archive::Archive;
 use super::tests::{ask, manager, put, set_identity};
@@ -15,7 +15,7 @@ use super::*;
 use crate::faulty::FaultyStore;
 use crate::identity::NAMESPACE_KEY;
 use crate::records::Change;
-use crate::reset::Until;
+use crate::reset::{Restore, Until, find_chain};
 
 /// A server of a new datastore; all share one directory.
 fn server(dir: &Path, node: &str) -> (Arc<FaultyStore>, Arc<SnapshotManager>) {
@@ -50,6 +50,9 @@ async fn a_reinstalled_server_neither_prunes_nor_hides_the_cluster_before() {
     real.records.change(&[namespace]).await.unwrap();
     let old = [save(&real, "a").await, save(&real, "a").await];
     set_identity(&empty, "empty", 1).await;
+    empty.sample_origins().await;
+    assert_eq!(empty.list().await.unwrap().0.len(), 2);
+    assert!(listed_here(&empty.records).await.unwrap().is_empty(), "the newest stands for the older one");
     for _ in 0..100 {
         empty.stamp();
     }
@@ -121,6 +124,42 @@ async fn a_newer_snapshot_is_never_skipped_silently() {
 
     std::fs::write(path(&server, &format!("a-s1-{}", now() / 1000 + 60)), "cut off").unwrap();
     assert!(select(&server, "newest").await.unwrap_err().contains("cannot be read"));
+}
+
+#[tokio::test]
+async fn a_path_selects_that_file_and_not_its_namesake_of_another_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let ids = ["configured", "named"];
+    let servers = ids.map(|id| server(&dir.path().join(id), "s1").1);
+    for (server, id) in servers.iter().zip(ids) {
+        set_identity(server, id, 1).await;
+        let name = save(server, "a").await;
+        for dir in ["", ".metadata"].map(|below| path(server, below)) {
+            std::fs::rename(dir.join(&name), dir.join("same")).unwrap();
+        }
+    }
+    let restore = Restore { path: path(&servers[1], "same").display().to_string(), until: Until::End };
+    let (repository, _) = find_chain(&servers[0].repository().await.0, dir.path(), &restore).await.unwrap();
+    let notes = repository.verify("same", &Silent).await.unwrap().notes.unwrap();
+    assert_eq!(notes.origin.unwrap().cluster, "named");
+}
+
+#[tokio::test]
+async fn a_file_of_no_known_cluster_has_one_record_and_is_named_beside_a_newer_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    // As K3s leaves it.
+    let (_, before) = server(dir.path(), "s1");
+    let old = save(&before, "old").await;
+    std::fs::remove_dir_all(path(&before, ".metadata")).unwrap();
+    let (_, new) = server(dir.path(), "s1");
+    set_identity(&new, "new", now() as u64 + 1).await;
+    let newest = save(&new, "new").await;
+    let unread = new.list().await.unwrap().0;
+    assert!(new.sample_origins().await);
+    assert_eq!(new.list().await.unwrap().0, unread);
+    let (name, warning) = select(&new, "newest").await.unwrap();
+    assert!(name == newest && warning.contains(&format!("{old} may be of another")), "{warning}");
+    assert_eq!(select(&new, "newest:new").await, Ok((newest, String::new())));
 }
 
 /// A bucket that yields neither contents nor origins, and whose oldest object is locked.

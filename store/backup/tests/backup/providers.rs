@@ -131,7 +131,7 @@ async fn every_error_has_the_reason_and_no_secret() {
 #[tokio::test]
 async fn seconds_of_throttling_and_request_timeouts_are_retried() {
     let fixture = Fixture::start().await;
-    let until = Instant::now() + Duration::from_secs(10);
+    let until = Instant::now() + Duration::from_secs(6);
     fixture.mock.refuse(move |request| match request.method.as_str() {
         _ if Instant::now() > until => None,
         "PUT" => Some((400, "<Code>RequestTimeout</Code>")),

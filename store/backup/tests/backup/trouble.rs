@@ -149,7 +149,9 @@ async fn a_disk_that_is_full() {
 
     let error = both.fetch("probe", &small.join("back"), &Silent).await.unwrap_err();
     assert!(no_room(&error), "{error}");
-    let error = both.clone().with_scratch(&small).verify("probe", &Silent).await.unwrap_err();
+    // Only a file with an envelope is unpacked.
+    let _ = both.save(store.as_ref(), &save("probe", Compression::Zstd), &Silent).await.unwrap();
+    let error = both.clone().with_scratch(&small).verify("probe.zst", &Silent).await.unwrap_err();
     assert!(no_room(&error), "{error}");
     assert!(is_empty());
 }
