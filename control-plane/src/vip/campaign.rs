@@ -153,7 +153,8 @@ impl Campaign<'_> {
     }
 
     async fn write(&mut self, mut lease: Lease, revision: i64) -> Result<(), Error> {
-        let (is_own, is_held) = (self.shared.election.lock().is_own(&lease), self.own_lease().is_some());
+        let is_own = self.shared.election.lock().is_own(&lease);
+        let is_held = self.own_lease().is_some();
         if is_own {
             if !is_held && self.shared.held_until().is_none() && !self.may_take(revision).await? {
                 return Ok(());
