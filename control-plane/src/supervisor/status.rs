@@ -156,8 +156,8 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
     let pki = supervisor.pki.clone();
     let files = crate::blocking(move || pki.check()).await.map_err(HttpError::internal)?;
     let layout = supervisor.layout.clone();
-    let cluster =
-        crate::blocking(move || ClusterIdentity::held(&layout)).await.map_err(HttpError::internal)?;
+    // A damaged file must not hide the rest of the status.
+    let cluster = crate::blocking(move || ClusterIdentity::held(&layout)).await.unwrap_or_default();
     let (servers, snapshots) = tokio::join!(
         tokio::time::timeout(READ_TIMEOUT, peers(supervisor)),
         tokio::time::timeout(READ_TIMEOUT, snapshots::listed_here(&supervisor.records)),
