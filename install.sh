@@ -281,9 +281,13 @@ eval "$(unit_readers)"
 flags_of() { words_of "$(unit_of "$1")" | awk 'found; /^(server|agent)$/ { found = 1 }'; }
 variables_of() { cat "$(environment_of "$1")" 2>/dev/null || true; }
 
-# The config files and the input, as a lower-case line for each setting.
+# The input and the config files that it selects, as a lower-case line for each setting.
 normalized_settings() {
-    { awk 1 "$CONFIG_DIR/config.yaml" || true; awk 1 "$CONFIG_DIR"/config.yaml.d/*.yaml || true; cat; } 2>/dev/null |
+    input=$(cat)
+    config=$(printf '%s\n' "$input" | sed -En 's/^(SKIFF|K3S)_CONFIG(_FILE)?="?([^"]*)"?$/\3/p
+        s/^--?(c|config|config-file)=//p; /^--?(c|config|config-file)$/{n;p;}' | tail -n 1)
+    config=${config:-$CONFIG_DIR/config.yaml}
+    { awk 1 "$config" || true; awk 1 "$config".d/*.y*ml || true; printf '%s\n' "$input"; } </dev/null 2>/dev/null |
         grep -v '^ *#' | tr -d "\"'\\\\" | sed 's/: */=/' | tr ' ' '\n' | tr 'A-Z_' 'a-z-'
 }
 settings_of() { variables_of "$1" && flags_of "$1"; }
@@ -368,7 +372,7 @@ merged_settings() { # merged_settings <service>
                 if (age[i] == "new") { if (!(i in printed)) print lines[i]; continue }
                 key = setting(i); fate = "kept"
                 is_of_old_role = (("old", key) in known) && !(("new", key) in known)
-                if (replace == "true" || is_of_old_role || key ~ /^cluster-reset/) fate = "dropped"
+                if (replace == "true" || is_of_old_role || key ~ /^(cluster-reset|accept-datastore)/) fate = "dropped"
                 for (j = i + 1; j <= count && fate != "same"; j++) {
                     if (age[j] != "new" || !replaces(j, i)) continue
                     fate = name[j] == name[i] ? "changed" : "dropped"
@@ -1053,7 +1057,7 @@ SCRIPT
 
 # What a server and an agent write into their folders.
 SERVER_FILES='db tls cred manifests static token node-token agent-token etcd-endpoints etcdctl.env node-id known-servers.json
-    crashes.json cluster.json'
+    crashes.json cluster.json snapshot-mount.json'
 AGENT_FILES='cni containerd etc images pod-manifests local-path embedded joined.json network-policy.json wgkey registration.json
     service-ports-ip.json service-ports-ip.new service-ports-ip6.json service-ports-ip6.new
     server-ca.crt client-ca.crt client-kubelet.crt client-kubelet.key serving-kubelet.crt serving-kubelet.key

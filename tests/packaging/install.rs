@@ -84,7 +84,8 @@ fn a_url_makes_it_an_agent_and_openrc_gets_a_script() {
     assert_eq!(told, wanted);
 
     // A server beside it; the first one that goes leaves what both need.
-    let said = machine.install("", "server --disable-agent --agent-token x").ok();
+    std::fs::write(machine.path("/srv/server.yaml"), "disable-agent: true").unwrap();
+    let said = machine.install("", "server --config /srv/server.yaml --agent-token x").ok();
     assert!(said.contains("service flags are visible to all users"), "{said}");
     machine.sh("skiff-agent-uninstall.sh").ok();
     let asked = machine.asked();
@@ -222,7 +223,7 @@ fn another_run_keeps_the_role_and_the_settings_and_a_new_role_replaces_the_servi
         let saved = format!("no_proxy=x SKIFF_TOKEN={TOKEN}");
         has("skiff-agent", &format!("agent {flags}"), &format!("K3S_URL=https://a:6443 {saved}"));
 
-        install("SKIFF_TLS_SAN=api", "server --disable traefik");
+        install("SKIFF_TLS_SAN=api", "server --disable traefik --accept-datastore=0");
         assert!(machine.asked().lines().any(|line| line.contains("stop") && line.contains("skiff-agent")));
         install("SKIFF_URL=https://b:6443", "--disable servicelb");
         let line = format!("server {flags} --disable traefik --disable servicelb");
@@ -361,7 +362,8 @@ fn uninstalling_deletes_only_its_own_files_of_the_data_directory_in_use() {
                 /opt/node/password /opt/server/www/index /var/log/skiff.log";
     let script = format!(
         "put {kept}; cd /opt
-        put server/LOCK server/db/state.db agent/LOCK agent/client-kubelet.key
+        put server/LOCK server/db/state.db server/cluster.json server/snapshot-mount.json
+        put agent/LOCK agent/client-kubelet.key
         echo 'data-dir: /old' >/etc/skiff/config.yaml
         skiff-uninstall.sh
         list /old /opt /var/log"
