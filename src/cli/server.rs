@@ -83,7 +83,7 @@ const OWN: &[Flag] = &[
     on(Cluster, "bump-revision", Int, "-1", "With --cluster-reset: increase the revision by this amount and mark earlier revisions as compacted, so that clients that saw later revisions relist. -1 chooses an amount that is large enough; 0 keeps the revision and the history."),
 
     on(Database, "datastore-endpoint", Text, "", "External datastore to use instead of the embedded one: a postgres://, mysql:// or sqlite:// URL, or etcd endpoints such as https://a:2379,b:2379."),
-    on(Database, "accept-datastore", Text, "", "Serve an empty, foreign or outdated datastore in place of the cluster epoch with this number, which the refusal prints."),
+    on(Database, "accept-datastore", Text, "", "Serve an empty, foreign or outdated datastore in place of the cluster epoch with this number, which the refusal prints. With --cluster-reset: replace that epoch by another cluster's snapshot."),
     on(Database, "datastore-cafile", Text, "", "CA bundle (PEM) for verifying the datastore's certificate."),
     on(Database, "datastore-certfile", Text, "", "Client certificate (PEM) for the datastore."),
     on(Database, "datastore-keyfile", Text, "", "Private key (PEM) for that certificate."),

@@ -172,15 +172,27 @@ fn a_cluster_comes_back_from_its_snapshots() {
     follow(&mut machines, &restore[1..]);
     assert_eq!(etcdctl(&machines[2], "get moment --print-value-only").as_deref(), Ok("before\n"));
 
+    restore_as_services(&mut machines, &page);
+}
+
+/// The procedures for machines that still have their data: with a snapshot of an earlier token, and with none.
+fn restore_as_services(machines: &mut [Machine], page: &RestorePage) {
     machines[0].install("");
     for machine in &mut machines[1..] {
         machine.install("--server https://first:6443 --token-file token");
     }
-    follow(&mut machines, &page.same_machines);
+    machines[0].run("skiff token rotate").expect("a new token");
+    follow(machines, &page.same_machines);
     assert_eq!(etcdctl(&machines[2], "get moment").as_deref(), Ok(""));
+    machines[0].run("cmp token /var/lib/skiff/server/token").expect("the token is the snapshot's again");
 
+    // These servers run no agent that would register it.
+    let node = r#"{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "third"}}"#;
+    machines[0].run(&format!("echo '{node}' | skiff kubectl create --validate=false -f -")).expect("a Node");
     etcdctl(&machines[0], "put moment last").expect("a write");
     lose_everything(&mut machines[1..]);
-    follow(&mut machines, &page.no_snapshot);
+    follow(machines, &page.no_snapshot);
+    follow(machines, &page.lost_servers);
+    assert_eq!(machines[0].run("skiff kubectl get nodes -o name").as_deref(), Ok(""));
     assert_eq!(etcdctl(&machines[0], "get moment --print-value-only").as_deref(), Ok("last\n"));
 }

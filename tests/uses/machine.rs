@@ -135,18 +135,20 @@ pub(super) struct RestorePage {
     pub(super) database: Vec<String>,
     pub(super) no_snapshot: Vec<String>,
     pub(super) point_in_time: String,
+    pub(super) lost_servers: Vec<String>,
     pub(super) token_hash: String,
 }
 
 impl RestorePage {
     pub(super) fn read() -> RestorePage {
-        let [steps @ .., no_snapshot, point_in_time, token_hash] = blocks::<12>("restore.md");
+        let [steps @ .., no_snapshot, point_in_time, lost_servers, token_hash] = blocks::<13>("restore.md");
         RestorePage {
             same_machines: steps[..4].concat(),
             new_machines: steps[4..6].concat(),
             database: steps[6..].concat(),
             no_snapshot,
             point_in_time: point_in_time.join("\n"),
+            lost_servers,
             token_hash: token_hash.join("\n"),
         }
     }

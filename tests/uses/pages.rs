@@ -150,10 +150,10 @@ fn servers_and_kine_on_a_database() {
         let events = machines[1].run(&watch).expect("a watch");
         assert!(events.contains(r#""code":410"#), "{events}");
     }
-    // Only the service knows the endpoint and its password.
+    // The database is replaced, and only the service knows the new endpoint and its password.
     machines[0].run("skiff etcd-snapshot save && skiff kubectl delete configmap hello").expect("a mistake");
     for machine in &mut machines[..2] {
-        machine.install("--datastore-endpoint postgres://skiff:secret@db/skiff");
+        machine.install("--datastore-endpoint postgres://skiff:secret@db/replacement");
     }
     let drill = "skiff etcd-snapshot drill --datastore-endpoint postgres://skiff@db/skiff";
     let refusal = machines[0].run(drill).expect_err("the shell has the password of another account");

@@ -136,9 +136,10 @@ impl ResetReport {
 
     fn next(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let PreviousData::Database(_) = self.aside {
+            // Until this one has recorded the new epoch, the others may take the data for an outdated copy.
             return writeln!(
                 f,
-                "\nNext: start every server normally, without --cluster-reset, in any order."
+                "\nNext: start this server normally, without --cluster-reset. When it is ready, start the others."
             );
         }
         write!(

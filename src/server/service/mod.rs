@@ -13,6 +13,8 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use skiff_control_plane::layout::Layout;
+
 use self::installed::Service;
 use crate::cli::flag::{Effect, Kind};
 use crate::cli::server::SERVER;
@@ -209,7 +211,10 @@ fn flags(purpose: Purpose, own: &Settings, service: &Service) -> Vec<(&'static s
             _ => taken.push((name, value)),
         }
     }
-    if purpose != Purpose::Reset && !own.given("etcd-server") {
+    // On a new machine, `ls` reads the directory and the bucket only if no server is named.
+    let can_call =
+        own.given("etcd-token") || Layout::new(Path::new(&service.value("data-dir"))).token().exists();
+    if purpose != Purpose::Reset && can_call && !own.given("etcd-server") {
         let url = local_url(&service.settings).filter(|url| url != own.text("etcd-server"));
         taken.extend(url.map(|url| ("etcd-server", url)));
     }

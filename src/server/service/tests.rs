@@ -87,6 +87,14 @@ fn a_command_takes_what_it_needs_and_its_own_flags_win() {
 }
 
 #[test]
+fn a_server_that_has_never_run_is_not_called() {
+    let files =
+        [(UNIT, "ExecStart=/bin/skiff server -d ROOT --https-listen-port 7443"), ("server/token", "hush")];
+    assert!(line(Purpose::Read, "ls", &files).contains("--etcd-server=https://127.0.0.1:7443"));
+    assert!(!line(Purpose::Read, "ls", &files[..1]).contains("--etcd-server"));
+}
+
+#[test]
 fn a_reset_does_not_guess_the_service() {
     let other = ("etc/systemd/system/skiff-b.service", "ExecStart=/bin/skiff server -d /b --node-name b");
     for (unit, cause) in [
