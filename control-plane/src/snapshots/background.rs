@@ -19,8 +19,6 @@ use super::{SnapshotManager, TimeZone, index};
 const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 /// The maximum backoff.
 const MAX_BACKOFF: Duration = Duration::from_secs(10 * 60);
-/// How often the mount of the snapshot directory is checked.
-const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
 impl SnapshotManager {
     /// Takes scheduled snapshots, archives changes, prunes and reconciles the index, until dropped.
@@ -35,31 +33,20 @@ impl SnapshotManager {
             self.run_archiver(),
             self.run_reconciler(),
             self.run_s3_queue(),
-            self.watch_share()
+            self.share.run()
         );
     }
 
-    async fn watch_share(&self) {
-        let Some(share) = &self.share else { return };
-        let (mut was_gone, check) = (false, Check::new(Area::Snapshots));
-        loop {
-            let problem = share.record_mount().await.err().map(|error| error.to_string());
-            match (&problem, was_gone) {
-                (Some(problem), false) => tracing::warn!("{problem}"),
-                (None, true) => self.remounted.notify_waiters(),
-                _ => {}
-            }
-            was_gone = problem.is_some();
-            check.set(problem);
-            tokio::time::sleep(SHARE_INTERVAL).await;
-        }
+    /// Waits until the health of the snapshot directory is up to date.
+    pub(crate) async fn check_share(&self) {
+        self.share.refresh().await;
     }
 
     /// Awaits a backoff, or the return of the share.
     async fn back_off(&self, backoff: impl Future<Output = ()>) {
         tokio::select! {
             () = backoff => {}
-            () = self.remounted.notified() => {}
+            () = self.share.remounted.notified() => {}
         }
     }
 

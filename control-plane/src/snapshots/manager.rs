@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use skiff_backup::envelope::Compression;
-use skiff_backup::place::{Backend, Folder};
+use skiff_backup::place::Backend;
 use skiff_backup::{Entry, Error, Info, Kind, Moment, Notes, Origin, Progress, Repository, Result, Save};
 use skiff_store::Store;
-use tokio::sync::{MutexGuard, Notify, watch};
+use tokio::sync::{MutexGuard, watch};
 
 use super::config_secret::ConfigSecrets;
 use super::file::{SnapshotFile, chain_ends};
@@ -21,6 +21,7 @@ use super::name::stem;
 use super::ownership::Ownership;
 use super::retention::{Prunable, is_full, remove};
 use super::s3_queue::S3Queue;
+use super::share::ShareMonitor;
 use super::storage::Backends;
 use super::{Settings, archive, disk_space, metrics, now};
 use crate::layout::Layout;
@@ -53,10 +54,7 @@ pub struct SnapshotManager {
     /// Set if S3 will never receive a snapshot that the archive builds on.
     pub(super) gap: AtomicBool,
     pub(super) ownership: Ownership,
-    /// The directory, if it may be on a share.
-    pub(super) share: Option<Folder>,
-    /// Ends the backoffs when that share is back.
-    pub(super) remounted: Notify,
+    pub(super) share: ShareMonitor,
 }
 
 /// A snapshot to take.
@@ -149,8 +147,7 @@ impl SnapshotManager {
             s3_queue: S3Queue::default(),
             gap: AtomicBool::new(false),
             ownership: Ownership::default(),
-            share,
-            remounted: Notify::new(),
+            share: ShareMonitor::new(share),
         }))
     }
 

@@ -41,6 +41,7 @@ mod schedule;
 mod selection;
 #[cfg(test)]
 mod selection_tests;
+mod share;
 mod storage;
 #[cfg(test)]
 pub(crate) mod tests;

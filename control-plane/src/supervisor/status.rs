@@ -158,7 +158,13 @@ pub(super) async fn get(access: ServerAccess) -> Result<Json<ServerStatus>, Http
     let layout = supervisor.layout.clone();
     // A damaged file must not hide the rest of the status.
     let cluster = crate::blocking(move || ClusterIdentity::held(&layout)).await.unwrap_or_default();
-    let (servers, snapshots) = tokio::join!(
+    let share = async {
+        if let Some(manager) = supervisor.snapshots.get() {
+            manager.check_share().await;
+        }
+    };
+    let (_, servers, snapshots) = tokio::join!(
+        tokio::time::timeout(READ_TIMEOUT, share),
         tokio::time::timeout(READ_TIMEOUT, peers(supervisor)),
         tokio::time::timeout(READ_TIMEOUT, snapshots::listed_here(&supervisor.records)),
     );
