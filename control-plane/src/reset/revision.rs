@@ -10,8 +10,10 @@ use skiff_store::mvcc::{Mvcc, MvccConfig, Rebase, rebase};
 
 use super::source::open;
 
-/// The least increase, for a host whose clock is behind: more than a week of 1,000 writes a second.
-const MIN_BUMP: i64 = 1_000_000_000;
+/// The increase for a host whose clock is behind: more than a week of 1,000 writes a second.
+const FIXED_BUMP: i64 = 1_000_000_000;
+/// A clock that is less far ahead of the revision counts as behind.
+const MIN_LEAD_MICROS: i64 = 1_000_000;
 
 /// Raises the revision of the database in `dir` above any that its cluster has reached, and marks it as compacted.
 /// Blocks.
@@ -29,7 +31,7 @@ pub fn bump_revision(dir: &Path) -> Result<(), Error> {
 /// A fixed amount would reuse revisions when a snapshot is restored twice. The time in microseconds grows faster than
 /// any cluster's revision, and stays exact in a JSON number.
 fn increase(revision: i64, now_micros: i64) -> i64 {
-    now_micros.saturating_sub(revision).max(MIN_BUMP)
+    Some(now_micros.saturating_sub(revision)).filter(|lead| *lead >= MIN_LEAD_MICROS).unwrap_or(FIXED_BUMP)
 }
 
 #[cfg(test)]
@@ -41,6 +43,10 @@ mod tests {
         let now = 1_800_000_000_000_000;
         let first = 5000 + increase(5000, now);
         assert_eq!(10 + increase(10, now + 1_000_000), first + 1_000_000);
-        assert_eq!(increase(first, 0), MIN_BUMP, "a clock that is not set");
+        assert!(
+            increase(first, now + 60_000_000) < increase(first, now + 61_000_000),
+            "a snapshot since a restore"
+        );
+        assert_eq!(increase(first, 0), FIXED_BUMP, "a clock that is not set");
     }
 }
