@@ -178,8 +178,15 @@ async fn bootstrap(
         }
         None => guard.unless_superseded(records, checking).await?,
     }
-    let bootstrapped = startup::bootstrap_advising(records, pki, &bootstrap_config, advice).await?;
-    guard.commit(records, advice).await?;
+    let committing = async {
+        let bootstrapped = startup::bootstrap_advising(records, pki, &bootstrap_config, advice).await?;
+        guard.commit(records, advice).await.map(|()| bootstrapped)
+    };
+    // The quorum may end here, when the other members find a later epoch.
+    let bootstrapped = tokio::select! {
+        bootstrapped = committing => bootstrapped?,
+        error = guard.superseded(records) => return Err(error.into()),
+    };
     if let Some(member) = data.node() {
         startup::record_cluster_id(&config.layout, records, member.cluster()).await?;
     }

@@ -72,8 +72,8 @@ fn a_server_follows_its_data_and_serves_no_other_unasked() {
     assert_eq!(pods(&host), "200");
     host.stop();
 
-    let [empty, outdated, moved] =
-        ["empty", "outdated", "moved"].map(|name| format!("--datastore-endpoint=sqlite://{dir}/{name}.db"));
+    let [empty, outdated, moved, dump] = ["empty", "outdated", "moved", "dump"]
+        .map(|name| format!("--datastore-endpoint=sqlite://{dir}/{name}.db"));
     let early_advice = refused(&mut host, &[&empty], "is empty");
     run(&host, "skiff datastore migrate --from early --to sqlite://outdated.db");
     refused(&mut host, &[&outdated], "outdated copy");
@@ -86,7 +86,13 @@ fn a_server_follows_its_data_and_serves_no_other_unasked() {
     assert!(second.id == first.id && second.epoch > first.epoch, "{first}; {second}");
     assert_eq!(pods(&host), "200");
     host.stop();
+    run(&host, "for file in moved.db*; do cp $file dump${file#moved}; done");
+    serve(&mut host, &[&moved]);
+    refused(&mut lab.host(2), &[&dump, "--token=secret"], "still running");
+    host.stop();
     refused(&mut host, &[], "earlier epoch");
+    let reset = run(&host, "cp -a data leftover; skiff server --cluster-reset --data-dir $PWD/leftover");
+    assert!(reset.contains("WARNING: the cluster has continued at sqlite"), "{reset}");
 
     let advice = refused(&mut host, &[&empty, &early_advice], "is empty");
     assert_ne!(serve(&mut host, &[&empty, &advice]).id, first.id);
@@ -114,9 +120,13 @@ fn the_older_epoch_stops_keeps_its_data_and_can_be_chosen_again() {
     assert_ne!(held(&declared).id, first.id);
     run(&new, restore);
     assert_eq!(serve(&mut old, &[]), first);
-    // Only the new side knows the other's address.
+    refused(&mut new, &[], "its cluster is running at https://10.77.0.1:6443");
+    old.stop();
     let second = serve(&mut new, &[]);
-    refusal(&mut old, "--server https://10.77.0.2:6443");
+    // Only the new side knows the other's address.
+    old.start(&[]);
+    let advice = refusal(&mut old, "--server https://10.77.0.2:6443");
+    refused(&mut old, &[&advice], "still running at https://10.77.0.2:6443");
     new.stop();
     let advice = refused(&mut old, &[], "continues without it");
 

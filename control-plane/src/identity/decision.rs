@@ -55,7 +55,8 @@ impl Start<'_> {
         }
         if has_moved && found.revision < held.revision {
             return Err(held.mismatch(format!(
-                "{location} is an outdated copy: it ends at revision {}, and the cluster has reached {}",
+                "{location} is an outdated copy: it ends at revision {}, and the cluster has reached {} (copy it from \
+                 the server that stopped last)",
                 found.revision, held.revision
             )));
         }

@@ -98,9 +98,23 @@ pub enum Error {
     /// The datastore is a copy, and the original is in use.
     #[error(
         "the cluster is still running at {0}, on another datastore. Nothing was changed. Give this server the \
-         datastore of that one, or stop all servers before you copy their data"
+         datastore of that one, or stop all servers before you copy their data. For a separate copy, as for a test, \
+         {RESTORE} and --cluster-reset-new-id"
     )]
     StillRunning(ServerUrl),
+    /// The first start after a reset finds that the cluster runs without it.
+    #[error(
+        "this server was reset or restored, but its cluster is running at {server} with other data. Nothing was \
+         changed. To replace that data, stop all of those servers and start this one first. To give up the reset, move \
+         server/db/etcd away, and start with --server {server} or that one's --datastore-endpoint, and with \
+         --accept-datastore={epoch}"
+    )]
+    RunningSinceReset {
+        /// One of the running servers.
+        server: ServerUrl,
+        /// The epoch that the reset has chosen.
+        epoch: u64,
+    },
     /// A later epoch has replaced this server's.
     #[error(
         "this server's cluster was reset, restored or migrated, and continues without it at {} (epoch {}). The data \

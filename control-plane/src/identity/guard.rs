@@ -291,15 +291,30 @@ impl Guard {
             found.identity = Some(held.identity.clone());
         }
         let is_guest = self.options.is_remote || self.options.layout.joining().exists();
-        let decision = Start { held: held.as_ref(), location: &self.location, is_guest }.decide(&found)?;
-        if let Some(abandoned) = &self.abandoned {
-            let is_same = found.identity.as_ref().is_some_and(|found| found.id == abandoned.identity.id);
-            // What was given up must not outrank this data.
-            let is_outranked = is_same && found.epoch() <= abandoned.latest_epoch();
-            return Ok((found, if is_outranked { Decision::Raise } else { decision }));
+        let mut decision =
+            Start { held: held.as_ref(), location: &self.location, is_guest }.decide(&found)?;
+        // What was given up must not outrank this data.
+        if let Some((abandoned, found)) = self.abandoned.as_ref().zip(found.identity.as_ref())
+            && found.id == abandoned.identity.id
+            && found.epoch <= abandoned.latest_epoch()
+        {
+            decision = Decision::Raise;
         }
-        if decision == Decision::Raise && asks_others {
-            self.check_only_copy(records, &found).await?;
+        let contested = match &decision {
+            Decision::Reset(next) => Some(next),
+            Decision::Raise => found.identity.as_ref(),
+            // A new data directory cannot tell a database from a loaded dump of it.
+            Decision::Keep => {
+                found.identity.as_ref().filter(|_| held.is_none() && self.options.datastore.is_some())
+            }
+        };
+        if let Some(own) = contested.filter(|_| asks_others)
+            && let Some(server) = self.server_on_other_copy(records, &own.id).await?
+        {
+            return Err(match decision {
+                Decision::Reset(next) => Error::RunningSinceReset { server, epoch: next.epoch },
+                _ => Error::StillRunning(server),
+            });
         }
         Ok((found, decision))
     }
@@ -311,22 +326,23 @@ impl Guard {
         matches!(Secrets::stored(records, &SealKey::derived(&key)).await, Ok(Some(_)))
     }
 
-    /// A new epoch would stop the servers that run on another copy of the data.
-    async fn check_only_copy(&self, records: &Records, found: &Found) -> Result<(), Error> {
+    /// A server that runs the cluster `id` on another copy of the data. A new epoch would stop it.
+    async fn server_on_other_copy(&self, records: &Records, id: &str) -> Result<Option<ServerUrl>, Error> {
         let mut servers = self.others(records).await;
+        let successor = self.abandoned.as_ref().and_then(|held| held.successor.as_ref());
+        servers.extend(successor.and_then(|successor| ServerUrl::parse(&successor.url).ok()));
         servers.extend(self.options.vip.clone());
         let answers = exchange_all(servers, &Keys::default(), None).await;
         // An SQL dump keeps the etcd cluster ID. But a datastore is never behind what its servers have read.
-        let revision = Found::read(records).await?.revision;
-        for answer in answers {
-            if let Some((theirs, _)) = answer.statement
-                && found.identity.as_ref().is_some_and(|own| own.id == theirs.identity.id)
-                && (stores_differ(theirs.store, found.store) || theirs.revision > revision)
-            {
-                return Err(Error::StillRunning(answer.server));
-            }
-        }
-        Ok(())
+        let own = Found::read(records).await?;
+        let is_other = |(theirs, _): &(Statement, Proof)| {
+            theirs.identity.id == id
+                && (stores_differ(theirs.store, own.store) || theirs.revision > own.revision)
+        };
+        Ok(answers
+            .into_iter()
+            .find(|answer| answer.statement.as_ref().is_some_and(is_other))
+            .map(|answer| answer.server))
     }
 
     /// The other servers of this one's epoch.

@@ -36,21 +36,22 @@ impl Guard {
             return work.await;
         }
         let first = async { self.round(records, self.others(records).await, None).await };
-        let later = async {
-            // Nothing may answer at the virtual address, so the start does not wait for that.
-            let mut servers = Vec::new();
-            loop {
-                servers.extend(self.options.vip.clone());
-                if let Err(error) = self.round(records, servers, None).await {
-                    return error;
-                }
-                sleep(REQUEST_TIMEOUT).await;
-                servers = self.others(records).await;
-            }
-        };
         tokio::select! {
             both = futures::future::try_join(work, first) => both.map(|(done, _)| done),
-            error = later => Err(error),
+            error = self.superseded(records) => Err(error),
+        }
+    }
+
+    /// Asks the virtual address, and from the second round on every known server, until one proves a later epoch.
+    pub async fn superseded(&self, records: &Records) -> Error {
+        let mut servers = Vec::new();
+        loop {
+            servers.extend(self.options.vip.clone());
+            if let Err(error) = self.round(records, servers, None).await {
+                return error;
+            }
+            sleep(REQUEST_TIMEOUT).await;
+            servers = self.others(records).await;
         }
     }
 

@@ -9,7 +9,7 @@ use super::guard::known_servers;
 use super::held::{Held, PendingReset};
 use super::record::Found;
 use super::statement::{Answer, Keys, Statement, distinct, exchange_all, parse_all};
-use super::{ClusterIdentity, epoch_after, generate_id, location};
+use super::{ClusterIdentity, EMBEDDED, epoch_after, generate_id, location};
 use crate::bootstrap::Bundle;
 use crate::cluster_history;
 use crate::join::ServerUrl;
@@ -54,6 +54,15 @@ impl NextEpoch {
 
     pub(crate) fn identity(&self) -> &ClusterIdentity {
         &self.0.identity
+    }
+
+    /// A warning for a reset without a snapshot, if the cluster is known to have continued without the local member.
+    pub(crate) fn outdated_member(layout: &Layout) -> Option<String> {
+        let held = Held::read(layout).ok()??;
+        let later = held.successor.map_or(held.location, |successor| successor.url);
+        (later != EMBEDDED).then(|| {
+            format!("the cluster has continued at {later}, and this data lacks what was written there")
+        })
     }
 
     /// Refuses a reset of one of the cluster's servers while the others run: they would stop for this older data. On

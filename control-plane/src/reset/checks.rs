@@ -95,6 +95,7 @@ impl Candidate<'_> {
         let next = next.map_err(Error::Epoch)?;
         let mut checked = Checked { recovered, origin, next, settings: None, warnings: Vec::new() };
         let Source::Snapshot(chain) = source else {
+            checked.warnings.extend(NextEpoch::outdated_member(layout));
             return if checked.recovered.is_some() { Ok(checked) } else { Err(Error::NeverJoined) };
         };
         let warnings = &mut checked.warnings;

@@ -31,7 +31,7 @@ pub(super) enum Violation {
     TwoSides(u8, u8),
     #[error("one side: the virtual address is on the hosts {0:?}")]
     Holders(Hosts),
-    #[error("one side: n{0} has restored the cluster while it runs")]
+    #[error("one side: n{0} has restored the cluster while it runs, without a warning")]
     RestoredBeside(u8),
     #[error("remedy: none is named that applies: {0}")]
     NoRemedy(String),

@@ -88,9 +88,6 @@ impl Owner<'_> {
                 Remedy::Select(selector) => format!("newest:{}", self.cluster_id).starts_with(selector),
                 Remedy::StartServers => !is_restore,
                 Remedy::DropOldCas => !line.contains("--drop-old"),
-                Remedy::StopServers => {
-                    self.model.former.iter().any(|host| !self.site[*host].machine.is_idle())
-                }
                 Remedy::Token | Remedy::Accept(_) => is_restore,
                 _ => false,
             })?;
@@ -99,9 +96,6 @@ impl Owner<'_> {
                 Remedy::Select(selector) => line = line.replace("newest", &selector),
                 Remedy::StartServers => self.start_stopped()?,
                 Remedy::DropOldCas => drop(self.command(host, "certificate rotate-ca --drop-old")?),
-                Remedy::StopServers => {
-                    self.model.former.iter().try_for_each(|host| self.site[*host].stop())?
-                }
                 Remedy::Accept(flag) => line = format!("{line} {flag}"),
                 _ => line = format!("{line} {}", self.backup_token(host)),
             }

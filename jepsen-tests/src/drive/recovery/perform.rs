@@ -85,9 +85,12 @@ impl<'a> Owner<'a> {
             }
             Kind::RestoreEarly => {
                 self.install(host, None);
-                if !self.command(host, RESTORE)?.1.followed(&Remedy::StopServers) {
+                let (output, _) = self.command(host, RESTORE)?;
+                let mut warnings = output.lines().filter(|line| line.starts_with("WARNING"));
+                if !warnings.any(|warning| named(warning).contains(&Remedy::StopServers)) {
                     return Err(Violation::RestoredBeside(host));
                 }
+                before.up.iter().try_for_each(|old| self.site[*old].stop())?;
                 self.resume(host)?;
             }
             Kind::Return => self.start(host)?,
