@@ -57,7 +57,8 @@ pub async fn check(layout: &Layout, server: &ServerUrl, pki: &Pki) -> Result<(),
         // Two clusters would run side by side, and nodes could reach either.
         Some(history) if history.current != 0 && history.current != own => Err(Error::Failed(format!(
             "{server} has the same CAs but belongs to a different cluster than the local data. To join it, move {} \
-             away; to keep the local data, stop that cluster and start this server without --server",
+             away; to keep the local data, start this server without --server, and stop that cluster unless this is \
+             a copy of it (--cluster-reset-new-id)",
             layout.etcd().display()
         ))),
         _ => Ok(()),

@@ -93,7 +93,7 @@ fn the_uses_in_the_readme_are_commands_of_tested_pages() {
     let tested = [
         blocks::<3>("ha.md").concat(),
         blocks::<8>("datastores.md").concat(),
-        [blocks::<2>("backup-restore.md").concat(), blocks::<12>("restore.md").concat()].concat(),
+        [blocks::<2>("backup-restore.md").concat(), blocks::<13>("restore.md").concat()].concat(),
         blocks::<3>("benchmarks.md").concat(),
     ];
     let [_make, _application, uses @ ..] = blocks::<6>("../README.md");

@@ -140,7 +140,7 @@ fn the_older_epoch_stops_keeps_its_data_and_can_be_chosen_again() {
 }
 
 #[test]
-fn a_replaced_server_rejoins_although_its_configured_token_was_rotated() {
+fn a_replaced_server_rejoins_despite_a_rotated_token_and_a_mount_at_its_data() {
     let scratch = Scratch::new("identity");
     let lab = Lab::new(scratch.path());
     let mut hosts = cluster(&lab, 2);
@@ -150,7 +150,13 @@ fn a_replaced_server_rejoins_although_its_configured_token_was_rotated() {
     });
     hosts.iter_mut().for_each(Host::kill);
     run(&hosts[0], "skiff server --cluster-reset");
-    assert_eq!(serve(&mut hosts[0], &[]), serve(&mut hosts[1], &["--server", FIRST]));
+    let reset = serve(&mut hosts[0], &[]);
+
+    run(&hosts[1], "cd data/server/db; mount --bind etcd etcd");
+    assert!(run(&hosts[1], "! skiff server --cluster-reset 2>&1").contains("is a mount point"));
+    refused(&mut hosts[1], &["--server", FIRST], "move everything in it elsewhere");
+    run(&hosts[1], "mkdir old; mv data/server/db/etcd/* old");
+    assert_eq!(serve(&mut hosts[1], &["--server", FIRST]), reset);
 }
 
 #[test]

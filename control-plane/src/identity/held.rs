@@ -13,7 +13,7 @@ const VERSION: u32 = 1;
 /// What a data directory last served.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Held {
-    version: u32,
+    pub(super) version: u32,
     pub(super) identity: ClusterIdentity,
     /// Which datastore, as messages name it.
     pub(super) location: String,

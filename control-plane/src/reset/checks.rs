@@ -2,11 +2,11 @@
 //! it has replaced the data.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skiff_cgroups::mountinfo;
 use skiff_raft::offline::MemberFiles;
 use skiff_store::clock::SystemClock;
 use skiff_store::engine::rocks::{RocksEngine, RocksOptions, mirror};
@@ -53,9 +53,7 @@ pub(super) struct Checked {
 /// Checks that the data directory can be renamed, and that the name of the new one is free.
 pub(super) fn check_directory(layout: &Layout) -> Result<(), Error> {
     let (etcd, db) = (layout.etcd(), layout.db());
-    if let (Ok(etcd_data), Ok(db_data)) = (fs::symlink_metadata(&etcd), fs::metadata(&db))
-        && (!etcd_data.is_dir() || etcd_data.dev() != db_data.dev())
-    {
+    if etcd.is_symlink() || is_mount_point(&etcd) {
         return Err(Error::NotRenamable { etcd, db });
     }
     let staging = staging_dir(layout);
@@ -63,6 +61,12 @@ pub(super) fn check_directory(layout: &Layout) -> Result<(), Error> {
         return Err(Error::StagingExists(staging));
     }
     Ok(())
+}
+
+/// By the mount table, since a bind mount may have the device of its parent.
+pub(super) fn is_mount_point(dir: &Path) -> bool {
+    let (Ok(dir), Ok(mounts)) = (dir.canonicalize(), mountinfo::read()) else { return false };
+    mounts.iter().any(|mount| mount.mount_point == dir)
 }
 
 impl Candidate<'_> {

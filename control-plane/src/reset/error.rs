@@ -13,6 +13,12 @@ pub(super) enum Error {
         .db.display()
     )]
     NotRenamable { etcd: PathBuf, db: PathBuf },
+    #[error(
+        "this server must join again without its old data, but {} is a mount point and cannot be renamed: move \
+         everything in it elsewhere, and start again",
+        .0.display()
+    )]
+    MountedOldData(PathBuf),
     #[error("a reset needs the name {}: rename that directory", .0.display())]
     StagingExists(PathBuf),
     #[error(

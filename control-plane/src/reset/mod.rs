@@ -254,7 +254,18 @@ fn free_name(layout: &Layout, prefix: &str) -> String {
 /// A file operation failed; the message names the path.
 pub(crate) fn set_aside(layout: &Layout) -> Result<PathBuf, String> {
     let aside = layout.db().join(free_name(layout, OLD_DATA_PREFIX));
-    switch::rename(&layout.etcd(), &aside)?;
+    let (etcd, db) = (layout.etcd(), layout.db());
+    if etcd.is_symlink() {
+        tracing::warn!(
+            "{} is a symlink, whose target keeps the old data. The new data is on the disk of {}: to change that, stop \
+             the server, move the data and link it again",
+            etcd.display(),
+            db.display()
+        );
+    } else if checks::is_mount_point(&etcd) {
+        return Err(Error::MountedOldData(etcd).to_string());
+    }
+    switch::rename(&etcd, &aside)?;
     Ok(aside)
 }
 

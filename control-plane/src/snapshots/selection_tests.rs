@@ -202,7 +202,8 @@ async fn denied_reads_and_a_locked_object_stop_no_retention() {
     let (_, mut server) = server(dir.path(), "s1");
     let bucket = Folder::new(dir.path().join("bucket"));
     let own = &mut Arc::get_mut(&mut server).unwrap().own;
-    (own.bucket, own.secret_retention) = (Some(Arc::new(WriteOnly(bucket.clone()))), Some(2));
+    own.bucket = Some(Arc::new(WriteOnly(bucket.clone())));
+    own.secret_retention = Some(2);
     set_identity(&server, "own", 1).await;
     for _ in 0..5 {
         server.on_schedule().await.unwrap();
