@@ -56,15 +56,14 @@ impl ServerIdentity {
 
     /// What the checks of the cluster's identity need to know of this server.
     pub(super) fn guard_options(&self, config: &Config) -> GuardOptions {
-        let url = |address: IpAddr, port| ServerUrl::new(&address.to_string(), port);
         GuardOptions {
             layout: config.layout.clone(),
             host_dir: crate::agent::NODE_DIR.into(),
             datastore: config.datastore.clone(),
             is_remote: config.role == Role::ControlPlane,
-            url: url(config.advertise.unwrap_or(self.address), config.advertise_port),
+            url: ServerUrl::new(&config.advertise.unwrap_or(self.address).to_string(), config.advertise_port),
             server: config.server.clone(),
-            vip: config.vip.as_ref().map(|vip| url(vip.ip(), config.listen_port)),
+            vip: config.vip_url(),
             accept: config.accept_datastore,
         }
     }

@@ -33,9 +33,9 @@ pub(super) async fn open(
         .await?;
     if config.role == Role::ControlPlane {
         let mut token = config.join_token()?;
-        if let (Some(server), Some(token), false) =
-            (&config.server, &mut token, config.layout.endpoints().exists())
-        {
+        // One that has a member is checked when it retires that.
+        let joins = !config.layout.endpoints().exists() && !config.layout.has_member();
+        if let (Some(server), Some(token), true) = (&config.server, &mut token, joins) {
             guard.check_joining(server).await?;
             *token = rejoin::working_token(&config.layout, server, token.clone()).await;
         }

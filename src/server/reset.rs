@@ -27,7 +27,9 @@ pub(super) async fn run(config: &Config, request: &Reset) -> Result<(), String> 
 
 /// Resets the cluster.
 pub(super) async fn reset(config: &Config, request: &Reset) -> Result<reset::ResetReport, String> {
-    let prepared = reset::prepare(&config.layout, request)?.with_policy(config.reset_policy.clone());
+    let mut policy = config.reset_policy.clone();
+    policy.vip = config.vip_url();
+    let prepared = reset::prepare(&config.layout, request)?.with_policy(policy);
     let (identity, member) = new_member(config)?;
     let create = member_builder(member_config(config, &member)?, request.bump);
     prepared.run(&options(config, &identity, &member), create, fill_database).await

@@ -16,6 +16,7 @@ use crate::join::ServerUrl;
 use crate::layout::Layout;
 use crate::pki::Ca;
 use crate::records::Records;
+use crate::reset::ResetPolicy;
 
 /// What the data directory holds once the reset is done.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,7 +28,7 @@ impl NextEpoch {
         layout: &Layout,
         records: &Records,
         datastore: Option<&Endpoint>,
-        new_id: bool,
+        ResetPolicy { new_id, vip, .. }: &ResetPolicy,
     ) -> Result<NextEpoch, String> {
         let found = Found::read(records).await.map_err(|error| error.to_string())?;
         // A damaged file must not prevent a restore.
@@ -42,6 +43,7 @@ impl NextEpoch {
         let mut servers = Vec::new();
         if !new_id {
             servers = known_servers(layout, records).await;
+            servers.extend(vip.clone());
             servers.extend(parse_all(found.former_servers()));
             let successor = before.and_then(|held| held.successor).map(|successor| successor.url);
             servers.extend(parse_all(successor.as_slice()));

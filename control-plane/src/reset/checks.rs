@@ -95,7 +95,7 @@ impl Candidate<'_> {
         let Candidate { layout, options, policy, source } = *self;
         let recovered = self.decrypt(records).await?;
         let origin = ClusterIdentity::stored(records).await?;
-        let next = NextEpoch::plan(layout, records, options.datastore, policy.new_id).await;
+        let next = NextEpoch::plan(layout, records, options.datastore, policy).await;
         let next = next.map_err(Error::Epoch)?;
         let mut checked = Checked { recovered, origin, next, settings: None, warnings: Vec::new() };
         let Source::Snapshot(chain) = source else {

@@ -24,6 +24,8 @@ pub struct ResetPolicy {
     pub token_may_be_outdated: bool,
     /// The settings to compare with the snapshot's.
     pub settings: ServerSettings,
+    /// The supervisor at the server's virtual address, where servers may run that the data does not list.
+    pub vip: Option<crate::join::ServerUrl>,
 }
 
 /// A snapshot to restore.

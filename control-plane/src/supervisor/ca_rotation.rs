@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,6 +28,9 @@ pub struct CaRotationRequest {
     #[serde(default)]
     pub drop_old: bool,
 }
+
+/// A listener checks its certificate files at most this often.
+const TLS_RELOAD_DELAY: Duration = Duration::from_secs(1);
 
 /// Rotates the CAs or drops the old ones; returns the token for the current CAs.
 pub(super) async fn replace(
@@ -95,6 +98,8 @@ impl Supervisor {
         if !renewed.is_empty() {
             tracing::info!(renewed = renewed.join(","), "reissued certificates");
         }
+        // The new token trusts only the new certificates.
+        tokio::time::sleep(TLS_RELOAD_DELAY).await;
         tokens::write_files(&self.layout, &self.pki, &self.secrets.current())
     }
 

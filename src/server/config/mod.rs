@@ -281,6 +281,11 @@ impl Config {
             server,
         })
     }
+
+    /// The supervisor at the virtual address.
+    pub(super) fn vip_url(&self) -> Option<ServerUrl> {
+        self.vip.as_ref().map(|vip| ServerUrl::new(&vip.ip().to_string(), self.listen_port))
+    }
 }
 
 fn token(settings: &Settings) -> Result<Option<Token>, String> {
