@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use skiff_backup::place::Backend;
 use skiff_backup::{Entry, Error, Info, Kind, Moment, Notes, Origin, Result, Save, Silent};
 use skiff_health::Check;
 use skiff_store::{ApiError, Error as StoreError};
@@ -148,6 +149,11 @@ impl<'a> Archive<'a> {
         self.manager.check_member()?;
         self.sample();
         let Some(chain) = &self.chain else { return self.begin().await };
+        let is_broken = self.manager.broken_chain.lock().as_ref() == Some(&chain.whole.name);
+        if self.manager.gap.swap(false, Ordering::Relaxed) || is_broken {
+            tracing::info!("changes are archived on top of a new snapshot: some are missing from the bucket");
+            return self.begin().await;
+        }
         if self.manager.store.vitals().revision <= chain.last().revision {
             return Ok(());
         }
@@ -166,10 +172,6 @@ impl<'a> Archive<'a> {
                 );
                 return self.begin().await;
             }
-        }
-        if self.manager.gap.swap(false, Ordering::Relaxed) {
-            tracing::info!("changes are archived on top of a new snapshot: some are missing from the bucket");
-            return self.begin().await;
         }
         match self.increment(&parent).await {
             Ok(link) => {
@@ -303,6 +305,32 @@ impl<'a> Archive<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Checks that a bucket still has what an uploaded increment builds on: a lifecycle rule may have expired it, or the
+/// config Secret may name another folder now. To limit the requests, it checks the full snapshot and one other file.
+pub(super) async fn check_chain(manager: &SnapshotManager, bucket: &dyn Backend, increment: &Info) {
+    let (mut names, mut parent) = (Vec::new(), increment.parent.clone());
+    while let Some(name) = parent.filter(|_| names.len() <= MAX_CHAIN_LENGTH) {
+        // It was merged or deleted meanwhile.
+        let Ok(Some(info)) = manager.own.folder.find(&name).await else { return };
+        names.push(name);
+        parent = info.parent;
+    }
+    let Some(whole) = names.pop() else { return };
+    // Its time in milliseconds is random enough.
+    let other = names.get(increment.created as usize % names.len().max(1));
+    for name in [&whole].into_iter().chain(other) {
+        // A key that cannot read proves nothing.
+        if matches!(bucket.find(name).await, Ok(None)) {
+            tracing::warn!(
+                location = bucket.location(name),
+                "an archived snapshot is missing from the bucket"
+            );
+            *manager.broken_chain.lock() = Some(whole.clone());
+            return;
+        }
     }
 }
 

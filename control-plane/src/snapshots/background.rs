@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_backup::{Entry, Error, Info, Kind, Result, Silent};
 use skiff_health::{Area, Check};
 
-use super::archive::Archive;
+use super::archive::{self, Archive};
 use super::file::SnapshotFile;
 use super::manager::{SaveOptions, SaveResult};
 use super::retention::is_full;
@@ -255,6 +255,7 @@ impl SnapshotManager {
                     Some(error) => return Err(error),
                     None => {}
                 }
+                archive::check_chain(self, bucket.as_ref(), &local.info).await;
                 let of_bucket = bucket.location(name);
                 if let Some(copy) = copied
                     .kept

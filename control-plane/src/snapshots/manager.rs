@@ -53,6 +53,8 @@ pub struct SnapshotManager {
     pub(super) s3_queue: S3Queue,
     /// Set if S3 will never receive a snapshot that the archive builds on.
     pub(super) gap: AtomicBool,
+    /// The full snapshot of the latest chain that was found incomplete in S3.
+    pub(super) broken_chain: Mutex<Option<String>>,
     pub(super) ownership: Ownership,
     pub(super) share: ShareMonitor,
 }
@@ -146,6 +148,7 @@ impl SnapshotManager {
             newest: watch::Sender::new(None),
             s3_queue: S3Queue::default(),
             gap: AtomicBool::new(false),
+            broken_chain: Mutex::default(),
             ownership: Ownership::default(),
             share: ShareMonitor::new(share),
         }))

@@ -293,3 +293,32 @@ async fn increments_stay_in_the_bucket_unless_the_merged_one_has_arrived() {
         assert_eq!([short, merged].map(|name| bucket.join(name).exists()), [is_damaged, !is_damaged]);
     }
 }
+
+#[tokio::test]
+async fn a_bucket_that_lacks_part_of_the_chain_gets_a_new_one() {
+    use super::s3_queue::S3Task;
+    for (missing, chains) in [(None, 1), (Some(0), 2), (Some(1), 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = FaultyStore::new();
+        let mut manager = manager(&store, dir.path(), "s1");
+        let bucket = dir.path().join("bucket");
+        Arc::get_mut(&mut manager).unwrap().own.bucket =
+            Some(Arc::new(skiff_backup::place::Folder::new(&bucket)));
+        let mut archive = Archive::new(&manager, Duration::from_secs(1));
+        for key in ["a", "b", "c"] {
+            put(&store, key).await;
+            archive.step().await.unwrap();
+        }
+        for (index, file) in links(&manager).await.into_iter().enumerate() {
+            manager.run_s3_task(&S3Task::Upload(file.name.clone())).await.unwrap();
+            if missing == Some(index) {
+                std::fs::remove_file(bucket.join(file.name)).unwrap();
+            }
+        }
+        for _ in 0..3 {
+            archive.step().await.unwrap();
+        }
+        let files = manager.own.folder.list().await.unwrap();
+        assert_eq!(files.iter().filter(|info| info.since.is_none()).count(), chains, "{missing:?}");
+    }
+}
