@@ -24,8 +24,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const FAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two attempts to store a lease that is held by a ticket.
 const NO_SPACE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the address must answer no ping before a ticket is spent to contest it.
-const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
@@ -196,7 +194,7 @@ impl Campaign<'_> {
     }
 
     async fn require_silence(&self) -> Result<(), Error> {
-        let end = Instant::now() + SILENCE;
+        let end = Instant::now() + tickets::SILENCE;
         while Instant::now() < end {
             if self.shared.address.is_in_use().await {
                 return Err(Error::Deferred);

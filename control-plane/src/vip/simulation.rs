@@ -48,6 +48,8 @@ struct Cluster {
     ticket: Ticket,
     is_full: bool,
     loses_pings: bool,
+    /// When the address last answered a ping.
+    answered_at: Instant,
     unavailable_until: Instant,
     requests: Vec<Request>,
     servers: Vec<Server>,
@@ -64,6 +66,7 @@ impl Cluster {
             ticket: Ticket { number: 0, revision: 0 },
             is_full: false,
             loses_pings: false,
+            answered_at: now,
             unavailable_until: now,
             requests: Vec::new(),
             servers: Vec::new(),
@@ -151,7 +154,10 @@ impl Cluster {
     }
 
     fn step(&mut self, index: usize) {
-        let answers = !self.loses_pings && self.holder().is_some();
+        if self.holder().is_some() {
+            self.answered_at = self.now;
+        }
+        let answers = !self.loses_pings && self.now < self.answered_at + tickets::SILENCE;
         let has_lease = self.stored.is_some();
         let (now, server) = (self.now, &mut self.servers[index]);
         if now < server.frozen_until {

@@ -14,6 +14,8 @@ use super::election::{Lease, MAX_DURATION, State};
 pub(super) const LAST: usize = 16 * STATES.len();
 /// Of a lease that is held by a ticket.
 pub(super) const DURATION: Duration = Duration::from_secs(10);
+/// How long the address must answer no ping before a ticket is spent to contest it.
+pub(super) const SILENCE: Duration = Duration::from_secs(3);
 /// What the tickets stand for, in rotation. Ticket 0 stands for nothing.
 const STATES: [(State, Duration); 4] = [
     (State::Uncontested, DURATION),
