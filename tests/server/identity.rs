@@ -3,6 +3,7 @@
 use skiff_control_plane::identity::ClusterIdentity;
 use skiff_control_plane::layout::Layout;
 use skiff_test_support::Scratch;
+use skiff_test_support::databases::{Disk, PostgresServer};
 
 use super::hosts::{Host, Lab, eventually};
 use super::{FIRST, cluster, cluster_with};
@@ -171,4 +172,21 @@ fn no_cluster_is_created_while_its_virtual_address_answers() {
         serve(&mut wiped, &[flags[0], "--token=secret", "--server=https://10.77.0.100:6443"]),
         held(&hosts[0])
     );
+}
+
+#[test]
+fn a_copy_does_not_replace_the_original_in_its_database_unasked() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    let postgres = host.inside(|| PostgresServer::start(Disk::Relaxed));
+    let endpoint = format!("--datastore-endpoint={}", postgres.endpoint("skiff"));
+    let original = serve(&mut host, &[&endpoint]);
+    run(&host, "skiff etcd-snapshot save");
+    host.stop();
+    let restore = format!("skiff etcd-snapshot restore newest '{endpoint}' --cluster-reset-new-id");
+    let refusal = run(&host, &format!("! {restore} 2>&1"));
+    assert!(refusal.contains(&format!("holds {original}")), "{refusal}");
+    run(&host, &format!("{restore} --accept-datastore={}", original.epoch));
+    assert_ne!(serve(&mut host, &[&endpoint]).id, original.id);
 }

@@ -119,8 +119,16 @@ impl Candidate<'_> {
                 Err(error) => warnings.push(format!("{error}: {advice}")),
             }
         }
-        if let Some(datastore) = options.datastore {
-            database::check(datastore).await?;
+        if let Some(datastore) = options.datastore
+            && let Some(present) = database::check(datastore).await?
+            && present.id != checked.next.identity().id
+            && policy.accepted_epoch != Some(present.epoch)
+        {
+            // Replacing the server's own cluster was checked above.
+            let held = ClusterIdentity::held(layout).ok().flatten();
+            if policy.new_id || held.is_none_or(|held| held.id != present.id) {
+                return Err(Error::DatabaseInUse { endpoint: datastore.to_string(), present });
+            }
         }
         Ok(checked)
     }

@@ -159,7 +159,7 @@ impl Drill {
             "cluster": match comparison {
                 Comparison::Equal => "equal",
                 Comparison::Skipped if self.is_of_other_epoch => "not compared: it is in another epoch",
-                Comparison::Skipped => "not compared: no cluster runs here, or it has compacted that revision",
+                Comparison::Skipped => "not compared: no cluster runs here on the embedded etcd, or it has compacted that revision",
             },
             "seconds": self.started.elapsed().as_secs_f64(),
             "clusterID": self.origin.as_ref().map(|origin| &origin.id),

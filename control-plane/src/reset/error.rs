@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::bootstrap::BootstrapError;
+use crate::identity::ClusterIdentity;
 
 /// A failed check. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +38,12 @@ pub(super) enum Error {
          With --datastore-endpoint= this command applies to the embedded datastore"
     )]
     ExternalEtcd,
+    #[error(
+        "{endpoint} holds {present}, which this restore would replace with another. Give this server a database of its \
+         own with --datastore-endpoint. To replace that cluster, add --accept-datastore={}; its tables are kept",
+        present.epoch
+    )]
+    DatabaseInUse { endpoint: String, present: ClusterIdentity },
     #[error("{endpoint}: {source}")]
     Database { endpoint: String, source: Box<skiff_sql::db::DbError> },
     #[error("the cluster's settings are malformed: {0}")]

@@ -97,6 +97,19 @@ impl Source {
         scratch: &Path,
         restore: &Restore,
     ) -> Result<Source, String> {
+        // Beside a running server, an increment may be merged into another between the listing and the read.
+        match Source::fetch(repository, scratch, restore).await? {
+            Ok(source) => Ok(source),
+            Err(_) => Source::fetch(repository, scratch, restore).await?,
+        }
+    }
+
+    /// The inner error is a listed file that has vanished.
+    async fn fetch(
+        repository: &Repository,
+        scratch: &Path,
+        restore: &Restore,
+    ) -> Result<Result<Source, String>, String> {
         let fetched = Scratch::new(scratch.to_owned());
         files::make_dir(scratch)?;
         let (selection, chain) =
@@ -118,13 +131,15 @@ impl Source {
             };
             let opened = selection.repository.unpack_with_size(&info.name, &Silent).await;
             let opened = opened.map_err(|error| failed(error.to_string()))?;
-            let (file, bytes) = opened.ok_or_else(|| failed(format!("snapshot {} not found", info.name)))?;
+            let Some((file, bytes)) = opened else {
+                return Ok(Err(failed(format!("snapshot {} not found", info.name))));
+            };
             size += bytes;
             files.push(file);
         }
         disk_space::check(scratch, size.saturating_mul(3) / 2)?;
         let until = restore.until;
-        Ok(Source::Snapshot(Box::new(SnapshotChain {
+        Ok(Ok(Source::Snapshot(Box::new(SnapshotChain {
             name,
             names: chain.into_iter().map(|info| info.name).collect(),
             files,
@@ -135,7 +150,7 @@ impl Source {
             reached: None,
             warnings: selection.warnings,
             _fetched: fetched,
-        })))
+        }))))
     }
 
     /// Its path or URL, for messages.
