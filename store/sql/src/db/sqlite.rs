@@ -1,7 +1,7 @@
 //! The driver for SQLite. Statements run on a thread of their connection, never
 //! on the workers of the runtime.
 
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,8 @@ const INCREMENTAL: i64 = 2;
 
 struct SqliteDriver {
     options: SqliteConnectOptions,
+    /// The file that was opened.
+    file: Option<FileId>,
     /// SQLite has one writer at a time and wakes those that wait by the clock;
     /// in one process they queue here instead.
     writers: Arc<Semaphore>,
@@ -58,6 +60,7 @@ pub(super) async fn connect(
             .busy_timeout(endpoint.busy_timeout)
             .foreign_keys(false)
             .disable_statement_logging(),
+        file: file_id(&endpoint.path),
         writers: Arc::new(Semaphore::new(1)),
     };
     let first = driver.open().await?;
@@ -85,8 +88,26 @@ fn create(path: &Path) -> Result<(), DbError> {
     }
 }
 
+/// A device and an inode.
+type FileId = (u64, u64);
+
+fn file_id(path: &Path) -> Option<FileId> {
+    path.metadata().ok().map(|file| (file.dev(), file.ino()))
+}
+
 impl SqliteDriver {
+    /// With a write-ahead log, SQLite goes on committing to a file that no longer has a name.
+    fn check_file(&self) -> Result<(), DbError> {
+        let path = self.options.get_filename();
+        if file_id(path) == self.file {
+            return Ok(());
+        }
+        let problem = "was moved, deleted or replaced while in use: restart with the right file";
+        Err(DbError::new(DbErrorKind::ConnectionLost, format!("{} {problem}", path.display())))
+    }
+
     async fn connect(&self) -> Result<SqliteConnection, DbError> {
+        self.check_file()?;
         let mut connection = self.options.connect().await.map_err(|error| failed(&error))?;
         // Setting it on a file that has it takes the write lock. A new file must get it before its journal mode;
         // one of kine gets it at this connection's VACUUM.
@@ -117,6 +138,7 @@ impl Driver for SqliteDriver {
         args: &'a [Value],
     ) -> BoxFuture<'a, Result<Vec<Row>, DbError>> {
         Box::pin(async move {
+            self.check_file()?;
             let query = sqlx::query_with(AssertSqlSafe(sql.to_owned()), bind(args)?);
             let rows = query.fetch_all(connection).await.map_err(|error| failed(&error))?;
             rows.iter().map(|row| decode(row).map_err(|error| failed(&error))).collect()
@@ -130,6 +152,7 @@ impl Driver for SqliteDriver {
         args: &'a [Value],
     ) -> BoxFuture<'a, Result<u64, DbError>> {
         Box::pin(async move {
+            self.check_file()?;
             let query = sqlx::query_with(AssertSqlSafe(sql.to_owned()), bind(args)?);
             query.execute(connection).await.map(|done| done.rows_affected()).map_err(|error| failed(&error))
         })
@@ -141,6 +164,7 @@ impl Driver for SqliteDriver {
         sql: &'a str,
     ) -> BoxFuture<'a, Result<u64, DbError>> {
         Box::pin(async move {
+            self.check_file()?;
             let done = sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(connection).await;
             done.map(|done| done.rows_affected()).map_err(|error| failed(&error))
         })
