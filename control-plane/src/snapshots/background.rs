@@ -119,8 +119,13 @@ impl SnapshotManager {
                 continue;
             }
             let chosen = |info: &Info| {
-                is_verified
-                    || files.iter().any(|file| file.spec.location == info.location && file.is_unverified())
+                // `save` may have used the schedule's name. Only a file with a sidecar has checksums, and a known kind.
+                let is_saved = info.kind == Kind::OnDemand && !info.sums.is_empty();
+                !is_saved
+                    && (is_verified
+                        || files
+                            .iter()
+                            .any(|file| file.spec.location == info.location && file.is_unverified()))
             };
             result = result
                 .and(self.prune_place(backends, place, &self.settings.name, keep, chosen).await.map(drop));

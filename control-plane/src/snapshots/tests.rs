@@ -322,3 +322,16 @@ async fn a_bucket_that_lacks_part_of_the_chain_gets_a_new_one() {
         assert_eq!(files.iter().filter(|info| info.since.is_none()).count(), chains, "{missing:?}");
     }
 }
+
+#[tokio::test]
+async fn the_schedule_keeps_a_saved_snapshot_of_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let manager = manager(&FaultyStore::new(), dir.path(), "s1");
+    set_identity(&manager, "a", 1).await;
+    let saved = ask(&manager, json!({"operation": "save", "name": ["etcd-snapshot"]})).await.unwrap().created;
+    for _ in 0..3 {
+        manager.on_schedule().await.unwrap();
+    }
+    let kept = list(&manager).await;
+    assert!(kept.len() == 3 && kept.contains(&saved[0]), "{kept:?}");
+}
