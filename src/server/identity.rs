@@ -62,7 +62,7 @@ impl ServerIdentity {
             datastore: config.datastore.clone(),
             is_remote: config.role == Role::ControlPlane,
             url: ServerUrl::new(&config.advertise.unwrap_or(self.address).to_string(), config.advertise_port),
-            server: config.server.clone(),
+            server: config.server.clone().or(config.named_server.clone()),
             vip: config.vip_url(),
             accept: config.accept_datastore,
         }

@@ -27,6 +27,7 @@ pub(super) async fn open(
     guard: &Guard,
 ) -> Result<Data, Ended> {
     if let Some(datastore) = &config.datastore {
+        guard.check_database().await?;
         return Ok(Data::external(datastore, config).await?);
     }
     k3s_datastore::check_state_db(&config.layout, config.server.is_none() && !config.layout.has_member())

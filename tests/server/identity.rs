@@ -4,6 +4,7 @@ use skiff_control_plane::identity::ClusterIdentity;
 use skiff_control_plane::layout::Layout;
 use skiff_test_support::Scratch;
 use skiff_test_support::databases::{Disk, PostgresServer};
+use skiff_test_support::wait::ensure;
 
 use super::hosts::{Host, Lab, eventually};
 use super::{FIRST, cluster, cluster_with};
@@ -90,7 +91,9 @@ fn a_server_follows_its_data_and_serves_no_other_unasked() {
     run(&host, "for file in moved.db*; do cp $file dump${file#moved}; done");
     serve(&mut host, &[&moved]);
     refused(&mut lab.host(2), &[&dump, "--token=secret"], "still running");
+    refused(&mut lab.host(3), &[&empty, "--server", FIRST], "one answers at --server");
     host.stop();
+    refused(&mut host, &[&dump], "outdated copy");
     refused(&mut host, &[], "earlier epoch");
     let reset = run(&host, "cp -a data leftover; skiff server --cluster-reset --data-dir $PWD/leftover");
     assert!(reset.contains("WARNING: the cluster has continued at sqlite"), "{reset}");
@@ -98,7 +101,9 @@ fn a_server_follows_its_data_and_serves_no_other_unasked() {
     let advice = refused(&mut host, &[&empty, &early_advice], "is empty");
     assert_ne!(serve(&mut host, &[&empty, &advice]).id, first.id);
     assert_eq!(pods(&host), "503", "a node of the old cluster would stop its pods");
-    host.stop();
+    run(&host, "skiff token create && rm empty.db* && ! skiff token create 2>&1");
+    eventually("it names the cause", || ensure(host.log().contains("deleted or replaced"), host.log()));
+    host.kill();
     refused(&mut host, &[&moved, &advice], "another cluster");
 }
 
@@ -189,4 +194,21 @@ fn a_copy_does_not_replace_the_original_in_its_database_unasked() {
     assert!(refusal.contains(&format!("holds {original}")), "{refusal}");
     run(&host, &format!("{restore} --accept-datastore={}", original.epoch));
     assert_ne!(serve(&mut host, &[&endpoint]).id, original.id);
+}
+
+#[test]
+fn an_old_server_that_the_snapshot_does_not_list_is_told_by_its_peer() {
+    let scratch = Scratch::new("identity");
+    let lab = Lab::new(scratch.path());
+    let (mut listed, mut later, mut new) = (lab.host(1), lab.host(2), lab.host(3));
+    let endpoint = format!("--datastore-endpoint=sqlite://{}/old.db", scratch.path().display());
+    let flags = [endpoint.as_str(), "--token=secret"];
+    serve(&mut listed, &flags);
+    run(&listed, "skiff etcd-snapshot save && cp data/server/db/snapshots/on-demand-* ../snapshot");
+    serve(&mut later, &flags);
+    listed.stop();
+    run(&new, "skiff etcd-snapshot restore ../snapshot --token=secret");
+    serve(&mut new, &[]);
+    listed.start(&flags);
+    refusal(&mut later, "continues without it");
 }

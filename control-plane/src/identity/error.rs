@@ -95,6 +95,13 @@ pub enum Error {
          token, or with its --datastore-endpoint. For a separate cluster, choose another address"
     )]
     AddressAnswers(ServerUrl),
+    /// The same at `--server`, which a server with an external datastore does not join.
+    #[error(
+        "not creating a new cluster in an empty datastore, since one answers at --server {0}. To join it, give this \
+         server that one's --datastore-endpoint, or none if it has none; SQLite serves only one machine, so move such a \
+         cluster with `skiff datastore migrate` first. For a separate cluster, remove --server"
+    )]
+    ServerAnswers(ServerUrl),
     /// The datastore is a copy, and the original is in use.
     #[error(
         "the cluster is still running at {0}, on another datastore. Nothing was changed. Give this server the \

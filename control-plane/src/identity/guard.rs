@@ -62,7 +62,7 @@ pub struct Guard {
     pub(super) held: Mutex<Option<Held>>,
     /// What the data directory held, if its owner has given that up.
     abandoned: Option<Held>,
-    /// The statement of the latest epoch that has reported itself to this server.
+    /// The statement of the latest epoch that this server has heard of.
     pub(super) reported: watch::Sender<Option<Statement>>,
 }
 
@@ -103,7 +103,7 @@ impl Guard {
     /// Checks that this server may create a cluster.
     ///
     /// # Errors
-    /// It has held one or is an agent of one, or one answers at its virtual address.
+    /// It has held one or is an agent of one, or one answers at `--server` or at its virtual address.
     pub async fn check_founding(&self) -> Result<(), Error> {
         let GuardOptions { layout, host_dir, accept, .. } = &self.options;
         let has_no_file = self.abandoned.is_none() && self.held().is_none();
@@ -127,6 +127,11 @@ impl Guard {
             if layout.server().with_file_name("agent").join("joined.json").exists() {
                 return Err(Error::Emptied(self.location.clone()));
             }
+        }
+        let named = self.options.server.iter().filter(|server| **server != self.options.url).cloned();
+        let answers = exchange_all(named.collect(), &Keys::default(), None).await;
+        if let Some(answer) = answers.into_iter().find(|answer| answer.statement.is_some()) {
+            return Err(Error::ServerAnswers(answer.server));
         }
         let Some(vip) = &self.options.vip else { return Ok(()) };
         tracing::info!(%vip, "checking that no cluster answers at the virtual address");
@@ -192,6 +197,20 @@ impl Guard {
             .map_or(Ok(is_checked), Err)
     }
 
+    /// Checks a database at a changed endpoint before a store is opened on it.
+    ///
+    /// # Errors
+    /// It is foreign or outdated.
+    pub async fn check_database(&self) -> Result<(), Error> {
+        if let Some(held) = self.held().filter(|held| held.location != self.location)
+            && let Some(endpoint) = &self.options.datastore
+            && let Some(found) = Found::peek(endpoint).await
+        {
+            Start { held: Some(&held), location: &self.location, is_guest: false }.decide(&found)?;
+        }
+        Ok(())
+    }
+
     /// Checks the datastore as soon as it responds, and changes nothing. `advice` is logged while it does not.
     ///
     /// # Errors
@@ -208,7 +227,7 @@ impl Guard {
         if found.is_empty && decision == Decision::Keep && self.options.datastore.is_some() {
             let founding = self.check_founding().await;
             // Another new server may have been faster.
-            let is_late = matches!(founding, Err(Error::AddressAnswers(_)))
+            let is_late = matches!(founding, Err(Error::AddressAnswers(_) | Error::ServerAnswers(_)))
                 && !wait_for(advice, || Found::read(records)).await?.is_empty;
             return if is_late { Ok(()) } else { founding };
         }

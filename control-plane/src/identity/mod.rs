@@ -2,6 +2,7 @@
 //! no counterpart; PostgreSQL has its system identifier and timelines.
 //!
 //! * `record`, `held`, `disk`: the identity in the datastore, in the data directory, and outside that directory's disk.
+//! * `database`: the record, read from the tables of an SQL database.
 //! * `decision`: whether a data directory may serve a datastore, without I/O.
 //! * `guard`, `monitor`: the checks of a starting and of a running server.
 //! * `statement`: what servers say of their identity, and how they prove it.
@@ -9,6 +10,7 @@
 //!
 //! Not implemented: fencing of servers that cannot reach each other, which needs a third party.
 
+mod database;
 mod decision;
 mod disk;
 mod error;

@@ -79,10 +79,17 @@ impl Guard {
                 tokio::time::sleep_until(next).await;
             }
         };
-        tokio::select! {
+        let error = tokio::select! {
             error = probing => error,
             error = self.obey_reports(records) => error,
+        };
+        // The later epoch does not know the servers that have joined since its snapshot.
+        let successor = self.reported.borrow().clone().filter(|_| matches!(error, Error::Superseded { .. }));
+        if let Some(successor) = successor {
+            exchange_all(self.others(records).await, &Keys::load(&self.options.layout), Some(&successor))
+                .await;
         }
+        error
     }
 
     /// Saves how far the datastore has come, by which a later start recognizes an outdated copy of it.
@@ -220,6 +227,7 @@ impl Guard {
             (own, held.successor) = (held.identity.epoch, Some(successor.clone()));
             self.save(held).await;
         }
+        self.reported.send_replace(Some(theirs.clone()));
         Error::Superseded { own, successor }
     }
 }

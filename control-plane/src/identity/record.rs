@@ -36,14 +36,18 @@ impl Stored {
     /// A serializable read, which needs no quorum.
     pub(super) async fn read_here(records: &Records) -> Option<Stored> {
         let (_, record) = records.list_here(KEY).await.ok()?.into_iter().next()?;
-        decode(&record.value, VERSION).ok()
+        Stored::decode(&record.value)
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Option<Stored> {
+        decode(value, VERSION).ok()
     }
 }
 
 impl ClusterIdentity {
     /// Decodes the value at [`KEY`].
     pub(crate) fn of_record(value: &[u8]) -> Option<ClusterIdentity> {
-        decode::<Stored>(value, VERSION).ok().map(|stored| stored.identity)
+        Stored::decode(value).map(|stored| stored.identity)
     }
 
     /// Decodes the value at [`NAMESPACE_KEY`], as the first epoch; `None` if it is encrypted or not JSON.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use skiff_sql::db::{self, Database, PoolOptions};
+use skiff_sql::db::{self, PoolOptions};
 use skiff_sql::endpoint::Endpoint;
 use skiff_sql::transfer::Replacement;
 use skiff_store::scratch::Scratch;
@@ -10,7 +10,7 @@ use skiff_store::scratch::Scratch;
 use super::error::Error;
 use super::{COPY, OLD_DATA_PREFIX, free_name};
 use crate::files;
-use crate::identity::{ClusterIdentity, KEY, NAMESPACE_KEY};
+use crate::identity::ClusterIdentity;
 use crate::layout::Layout;
 
 /// Checks that the datastore is a database, and that its server accepts this account. Returns the cluster in it, if
@@ -23,23 +23,11 @@ pub(super) async fn check(datastore: &Endpoint) -> Result<Option<ClusterIdentity
             let options = PoolOptions { max_idle: 0, ..PoolOptions::default() };
             let failed = |error| Error::Database { endpoint: datastore.to_string(), source: Box::new(error) };
             let db = db::connect(datastore, &options).await.map_err(failed)?;
-            let cluster = match value(db.as_ref(), KEY).await {
-                Some(record) => ClusterIdentity::of_record(&record),
-                None => value(db.as_ref(), NAMESPACE_KEY)
-                    .await
-                    .and_then(|value| ClusterIdentity::of_namespace(&value)),
-            };
+            let cluster = ClusterIdentity::in_database(db.as_ref()).await;
             db.close().await;
             Ok(cluster)
         }
     }
-}
-
-/// A key's latest value. Missing or damaged tables must not prevent a restore.
-async fn value(db: &dyn Database, key: &'static str) -> Option<Vec<u8>> {
-    let query = format!("SELECT value FROM kine WHERE name = '{key}' ORDER BY id DESC LIMIT 1");
-    let rows = db.session().await.ok()?.query(&query, &[]).await.ok()?;
-    Some(rows.first()?.bytes(0).ok()?.to_vec())
 }
 
 /// Copies a member's data into new tables and swaps them in. Returns where the old tables are.

@@ -91,6 +91,8 @@ pub(super) struct Config {
     pub(super) certificate_lifetime: Duration,
     /// The server to join.
     pub(super) server: Option<ServerUrl>,
+    /// `--server`, also where an external datastore takes its place.
+    pub(super) named_server: Option<ServerUrl>,
     /// An external datastore.
     pub(super) datastore: Option<Datastore>,
     /// The epoch that another datastore may replace.
@@ -279,6 +281,7 @@ impl Config {
             token,
             agent_token,
             server,
+            named_server: ServerUrl::parse(settings.text("server")).ok(),
         })
     }
 
