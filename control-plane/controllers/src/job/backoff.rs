@@ -2,9 +2,11 @@
 //!
 //! Upstream: `backoff_utils.go` and `indexed_job_utils.go` of `pkg/controller/job`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
+use parking_lot::Mutex;
 use skiff_kube::api::batch::v1::JobSpec;
+use skiff_kube::{Object, ObjectKey, now_seconds};
 
 use super::JobState;
 use super::pod::JobPod;
@@ -14,21 +16,60 @@ use crate::util::pod::{FAILURE_COUNT, IGNORED_FAILURE_COUNT};
 /// The delay after the first failure, which doubles with each further one.
 const INITIAL_BACKOFF_SECONDS: i64 = 10;
 const MAX_BACKOFF_SECONDS: i64 = 600;
+/// So many failures reach the longest delay.
+const MAX_REMEMBERED: usize = 7;
 
 fn delay_seconds(failures: i64) -> i64 {
     (INITIAL_BACKOFF_SECONDS << (failures.clamp(1, 21) - 1)).min(MAX_BACKOFF_SECONDS)
 }
 
-/// The Unix time from which a Job may create pods; `None` if no pod has failed since the last success.
-pub(super) fn job_retry_time(spec: &JobSpec, pods: &[JobPod]) -> Option<i64> {
-    let last_success = pods.iter().filter(|pod| pod.has_succeeded()).map(JobPod::finish_time).max();
-    let failures = pods.iter().filter(|pod| pod.has_failed(spec)).map(JobPod::finish_time);
-    let failures: Vec<i64> = failures.filter(|time| Some(*time) > last_success).collect();
-    Some(failures.iter().max()? + delay_seconds(failures.len() as i64))
+/// The failures of each Job since its last success, which outlast their pods. A new leader begins with the pods that
+/// are left.
+#[derive(Default)]
+pub(super) struct BackoffStore(Mutex<HashMap<ObjectKey, BackoffRecord>>);
+
+struct BackoffRecord {
+    job_uid: String,
+    /// The UID and finish time of each pod, the latest first.
+    failures: Vec<(String, i64)>,
+}
+
+impl BackoffStore {
+    /// Notes a Job's finished pods, each only once. Returns the Unix time from which it may create pods, or `None` if
+    /// none has failed since the last success.
+    pub(super) fn observe(&self, state: &JobState<'_>) -> Option<i64> {
+        let (key, now) = (state.job.key(), now_seconds());
+        let known = self.0.lock().remove(&key).filter(|record| record.job_uid == state.job.uid());
+        let mut times: HashMap<String, i64> = known.into_iter().flat_map(|record| record.failures).collect();
+        let mut last_success = None;
+        // The others were noted before, or stopped by the controller.
+        for pod in state.pods.iter().filter(|pod| pod.is_tracked() || !pod.is_deleting()) {
+            if pod.has_succeeded() {
+                last_success = last_success.max(Some(pod.finish_time()));
+            } else if pod.is_terminal() || pod.has_failed(state.spec) {
+                times.entry(pod.uid().to_owned()).or_insert_with(|| pod.finish_time());
+            }
+        }
+        times.retain(|_, time| Some(*time) > last_success);
+        // A node's clock may be ahead.
+        let mut failures: Vec<_> = times.into_iter().map(|(uid, time)| (uid, time.min(now))).collect();
+        failures.sort_by_key(|(_, time)| std::cmp::Reverse(*time));
+        failures.truncate(MAX_REMEMBERED);
+        failures.shrink_to_fit();
+        let retry_time = failures.first()?.1 + delay_seconds(failures.len() as i64);
+        self.0.lock().insert(key, BackoffRecord { job_uid: state.job.uid().to_owned(), failures });
+        Some(retry_time)
+    }
+
+    pub(super) fn forget(&self, job: &ObjectKey) {
+        self.0.lock().remove(job);
+    }
 }
 
 fn annotated_count(pod: &JobPod, annotation: &str) -> i64 {
-    pod.annotation(annotation).and_then(|count| count.parse().ok()).unwrap_or(0)
+    pod.annotation(annotation)
+        .and_then(|count| count.parse::<i32>().ok())
+        .map_or(0, |count| count.max(0).into())
 }
 
 /// The failures of a pod's index before it, the ignored included.
@@ -58,7 +99,11 @@ impl<'a> IndexBackoff<'a> {
     pub(super) fn of(state: &JobState<'a>) -> Option<Self> {
         state.spec.backoff_limit_per_index?;
         let mut last_failed: BTreeMap<u64, &JobPod> = BTreeMap::new();
-        for pod in state.pods.iter().filter(|pod| pod.has_failed(state.spec)) {
+        for pod in state
+            .pods
+            .iter()
+            .filter(|pod| pod.has_failed(state.spec) && state.counts.is_in_range(state.spec, pod))
+        {
             let Some(index) = pod.index.filter(|index| !state.counts.is_index_finished(*index)) else {
                 continue;
             };

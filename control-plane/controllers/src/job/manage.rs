@@ -7,12 +7,12 @@ use skiff_kube::controller::ReconcileContext;
 use skiff_kube::core::{EnvVar, EnvVarSource, ObjectFieldSelector, Pod};
 use skiff_kube::{Error, Object, now_seconds};
 
-use super::backoff::{IndexBackoff, job_retry_time};
+use super::backoff::IndexBackoff;
 use super::pod::JobPod;
 use super::tracking::TRACKING_FINALIZER;
 use super::{JobController, JobState, only_replace_failed_pods};
 use crate::util::controller_ref::add_finalizer;
-use crate::util::pod::{COMPLETION_INDEX, PodSummary};
+use crate::util::pod::COMPLETION_INDEX;
 use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
 
 /// How much of a `generateName` the API server keeps.
@@ -25,11 +25,17 @@ impl JobState<'_> {
             (i64::from(self.spec.parallelism.unwrap_or(1)), self.counts.succeeded());
         let wanted = match self.spec.completions {
             Some(all) => parallelism.min(i64::from(all) - succeeded - self.counts.failed_index_count()),
-            // A work queue: no pod is created after the first success.
-            None if succeeded > 0 => parallelism.min(self.active.len() as i64),
+            // A work queue: no pod is created or stopped after the first success.
+            None if succeeded > 0 => self.active.len() as i64,
             None => parallelism,
         };
         wanted.try_into().unwrap_or(0)
+    }
+
+    /// The pods that hold their index and their share of the `parallelism`.
+    fn occupying(&self) -> impl Iterator<Item = &JobPod> {
+        let waits = only_replace_failed_pods(self.spec);
+        self.pods.iter().filter(move |pod| pod.is_active() || waits && pod.is_terminating())
     }
 
     /// The active pods to delete: those whose index is out of range or has a better pod, and those above `wanted`.
@@ -53,27 +59,27 @@ impl JobController {
         context: &ReconcileContext,
         state: &JobState<'_>,
         index_backoff: Option<&IndexBackoff<'_>>,
+        retry_time: Option<i64>,
     ) -> Result<Option<i64>, Error> {
-        let (wanted, active, now) = (state.wanted_active(), state.active.len(), now_seconds());
+        let (wanted, now) = (state.wanted_active(), now_seconds());
         let surplus = state.surplus(wanted, now);
         if !surplus.is_empty() {
             return self.delete_pods(context, state.job, &surplus).await.map(|()| None);
         }
-        let terminating = if only_replace_failed_pods(state.spec) { state.terminating } else { 0 };
-        let missing = (wanted - active).saturating_sub(terminating).min(BURST_REPLICAS);
+        let missing = wanted.saturating_sub(state.occupying().count()).min(BURST_REPLICAS);
         if missing == 0 {
             return Ok(None);
         }
         if index_backoff.is_none()
-            && let Some(time) = job_retry_time(state.spec, state.pods).filter(|time| *time > now)
+            && let Some(time) = retry_time.filter(|time| *time > now)
         {
             return Ok(Some(time - now));
         }
         let control = PodControl::new(context, &self.pods, state.job);
         let mut pod = pod_from_template(&state.spec.template, state.job);
         add_finalizer(&mut pod.metadata, TRACKING_FINALIZER);
-        let active_indexes = state.active.iter().filter_map(|pod| pod.index).collect();
-        let Some(pending) = state.counts.pending_indexes(state.spec, &active_indexes) else {
+        let occupied = state.occupying().filter_map(|pod| pod.index).collect();
+        let Some(pending) = state.counts.pending_indexes(state.spec, &occupied) else {
             return control.create(missing, &|_| pod.clone()).await.map(|()| None);
         };
         let mut next_retry: Option<i64> = None;
@@ -97,12 +103,8 @@ impl JobController {
         job: &Job,
         pods: &[&JobPod],
     ) -> Result<(), Error> {
-        let mut untracked: Vec<&PodSummary> = Vec::new();
-        for pod in &pods[..pods.len().min(BURST_REPLICAS)] {
-            self.remove_tracking_finalizer(context, pod).await?;
-            untracked.push(pod);
-        }
-        PodControl::new(context, &self.pods, job).delete(&untracked).await
+        let (untracked, result) = self.untrack(context, &pods[..pods.len().min(BURST_REPLICAS)]).await;
+        result.and(PodControl::new(context, &self.pods, job).delete(&untracked).await)
     }
 }
 

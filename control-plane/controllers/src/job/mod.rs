@@ -13,8 +13,6 @@ mod pod_failure_policy;
 mod success_policy;
 mod tracking;
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use skiff_kube::api::batch::v1::{Job, JobSpec, JobStatus};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
@@ -22,13 +20,15 @@ use skiff_kube::core::Pod;
 use skiff_kube::meta::{DeleteOptions, Preconditions};
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, conditions, now, now_seconds, time};
 
-use self::backoff::IndexBackoff;
+use self::backoff::{BackoffStore, IndexBackoff};
 use self::orphan::OrphanPodController;
 use self::outcome::Outcome;
 use self::pod::JobPod;
 use self::tracking::{PodCounts, TRACKING_FINALIZER};
 use crate::manager::ControllerContext;
 use crate::util::controller_ref::{ControllerRefManager, owner_keys, selector_of};
+use crate::util::pod::PodSummary;
+use crate::util::requeue::requeue_within;
 use crate::util::{count, nonzero};
 
 /// The `spec.managedBy` of this controller.
@@ -39,7 +39,11 @@ const SUSPENDED: &str = "Suspended";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     context.spawn(OrphanPodController { jobs: context.lister()?, pods: context.lister()? });
-    context.spawn(JobController { jobs: context.lister()?, pods: context.lister()? });
+    context.spawn(JobController {
+        jobs: context.lister()?,
+        pods: context.lister()?,
+        backoffs: BackoffStore::default(),
+    });
     Ok(())
 }
 
@@ -65,6 +69,7 @@ fn only_replace_failed_pods(spec: &JobSpec) -> bool {
 struct JobController {
     jobs: Lister<Job>,
     pods: Lister<Pod>,
+    backoffs: BackoffStore,
 }
 
 /// A Job that is not finished, as one reconcile sees it.
@@ -150,31 +155,34 @@ impl Controller for JobController {
     }
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
-        let Some(job) = self.jobs.get_decoded(key)? else { return Ok(None) };
+        let job = self.jobs.get_decoded(key)?;
+        let is_running = job.as_ref().is_some_and(|job| !job.is_deleting() && !is_finished(job));
+        if !is_running {
+            self.backoffs.forget(key);
+        }
+        let Some(job) = job else { return Ok(None) };
         let Some(spec) = &job.spec else { return Ok(None) };
         let status = job.status.clone().unwrap_or_default();
-        if !is_managed_externally(spec) {
-            let manager =
-                ControllerRefManager::new(context, &self.jobs, &job, selector_of(spec.selector.as_ref())?)?;
-            let claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
-            // The cached copy of a pod that was just adopted lacks its finalizer; its event requeues the Job.
-            if claimed.iter().any(|pod| pod.controller().is_none()) {
-                return Ok(None);
-            }
-            let pods = claimed.iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
-            if !job.is_deleting() && !is_finished(&job) {
-                return self.sync_job(context, JobState::new(&job, spec, &status, &pods)).await;
-            }
-            for pod in &pods {
-                self.remove_tracking_finalizer(context, pod).await?;
-            }
+        if !is_running {
+            let untracked = self.untrack_all(context, &job, spec).await;
+            return requeue_within(
+                key,
+                untracked,
+                self.delete_after_ttl(context, &job, spec, &status).await?,
+            );
         }
-        match spec.ttl_seconds_after_finished {
-            Some(ttl) if !job.is_deleting() && is_finished(&job) => {
-                self.delete_after_ttl(context, &job, &status, ttl).await
-            }
-            _ => Ok(None),
+        if is_managed_externally(spec) {
+            return Ok(None);
         }
+        let manager =
+            ControllerRefManager::new(context, &self.jobs, &job, selector_of(spec.selector.as_ref())?)?;
+        let claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
+        // The cached copy of a pod that was just adopted lacks its finalizer; its event requeues the Job.
+        if claimed.iter().any(|pod| pod.controller().is_none()) {
+            return Ok(None);
+        }
+        let pods = claimed.iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
+        self.sync_job(context, JobState::new(&job, spec, &status, &pods)).await
     }
 }
 
@@ -185,6 +193,7 @@ impl JobController {
             state.counts.fail_remaining(state.spec, state.pods);
         }
         let state = &state;
+        let retry_time = self.backoffs.observe(state);
         context.update_status(&self.jobs, state.job, state.new_status(outcome.as_ref())).await?;
         match (&outcome, state.is_suspended(), has_condition(state.job, SUSPENDED)) {
             (Some(outcome), ..) if state.is_drained() => outcome.record_event(context, state.job),
@@ -197,17 +206,43 @@ impl JobController {
         let is_listed = |pod: &&JobPod| {
             pod.has_succeeded() || pod.has_failed(state.spec) || outcome.is_some() && pod.is_deleting()
         };
-        for pod in state.pods.iter().filter(is_listed) {
-            if !index_backoff.as_ref().is_some_and(|backoff| backoff.needs(pod)) {
-                self.remove_tracking_finalizer(context, pod).await?;
+        let is_needed = |pod: &JobPod| index_backoff.as_ref().is_some_and(|backoff| backoff.needs(pod));
+        let listed: Vec<&JobPod> =
+            state.pods.iter().filter(|pod| is_listed(pod) && !is_needed(pod)).collect();
+        let (_, untracked) = self.untrack(context, &listed).await;
+        if state.is_suspended() || outcome.is_some() {
+            return untracked.and(self.delete_pods(context, state.job, &state.active).await).map(|()| None);
+        }
+        let managed = self.manage_pods(context, state, index_backoff.as_ref(), retry_time).await;
+        let next = managed.iter().flatten().copied().chain(state.until_deadline()).min();
+        requeue_within(&state.job.key(), managed.and(untracked), next)
+    }
+
+    /// For a Job that counts no more pods. It adopts none either, since they would be deleted with it.
+    async fn untrack_all(&self, context: &ReconcileContext, job: &Job, spec: &JobSpec) -> Result<(), Error> {
+        if is_managed_externally(spec) {
+            return Ok(());
+        }
+        let pods =
+            self.pods.controlled_by(job.uid()).iter().map(JobPod::new).collect::<Result<Vec<_>, _>>()?;
+        context.report_scan(pods.len());
+        self.untrack(context, &Vec::from_iter(&pods)).await.1
+    }
+
+    /// Tries to remove the finalizer of each pod; returns those that are without it, and the first error.
+    async fn untrack<'a>(
+        &self,
+        context: &ReconcileContext,
+        pods: &[&'a JobPod],
+    ) -> (Vec<&'a PodSummary>, Result<(), Error>) {
+        let (mut untracked, mut result) = (Vec::<&PodSummary>::new(), Ok(()));
+        for &pod in pods {
+            match self.remove_tracking_finalizer(context, pod).await {
+                Ok(()) => untracked.push(pod),
+                failed => result = result.and(failed),
             }
         }
-        if state.is_suspended() || outcome.is_some() {
-            return self.delete_pods(context, state.job, &state.active).await.map(|()| None);
-        }
-        let backoff = self.manage_pods(context, state, index_backoff.as_ref()).await?;
-        let next = backoff.into_iter().chain(state.until_deadline()).min();
-        Ok(next.map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs())))
+        (untracked, result)
     }
 
     async fn remove_tracking_finalizer(&self, context: &ReconcileContext, pod: &JobPod) -> Result<(), Error> {
@@ -224,21 +259,27 @@ impl JobController {
         }
     }
 
+    /// Deletes a finished Job whose TTL is over; otherwise returns the seconds that are left of it.
     async fn delete_after_ttl(
         &self,
         context: &ReconcileContext,
         job: &Job,
+        spec: &JobSpec,
         status: &JobStatus,
-        ttl: i32,
-    ) -> ReconcileResult {
+    ) -> Result<Option<i64>, Error> {
+        let Some(ttl) = spec.ttl_seconds_after_finished.filter(|_| !job.is_deleting()) else {
+            return Ok(None);
+        };
         let finished = [COMPLETE, FAILED].into_iter().filter_map(|type_| {
             let condition =
                 conditions::find(&status.conditions, type_).filter(|found| found.status == "True")?;
             Some(condition.last_transition_time.as_ref()?.0.as_second())
         });
-        let remaining = finished.max().unwrap_or(0) + i64::from(ttl) - now_seconds();
+        // Another controller may have left the time out.
+        let Some(finished) = finished.max() else { return Ok(None) };
+        let remaining = finished + i64::from(ttl) - now_seconds();
         if remaining > 0 {
-            return Ok(Some(Duration::from_secs(remaining.unsigned_abs())));
+            return Ok(Some(remaining));
         }
         // Its TTL may have been raised meanwhile.
         let preconditions = Preconditions {

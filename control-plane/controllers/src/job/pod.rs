@@ -6,7 +6,7 @@ use serde::Deserialize;
 use skiff_kube::api::batch::v1::JobSpec;
 use skiff_kube::core::{ContainerState, ContainerStateTerminated, Pod, PodCondition};
 use skiff_kube::meta::Time;
-use skiff_kube::{Cached, Error};
+use skiff_kube::{Cached, Error, conditions};
 
 use super::only_replace_failed_pods;
 use super::pod_failure_policy::{self, Action};
@@ -34,6 +34,7 @@ struct Fields {
 struct Metadata {
     finalizers: Option<Vec<String>>,
     deletion_timestamp: Option<Time>,
+    deletion_grace_period_seconds: Option<i64>,
 }
 
 /// The part of a pod's status that tells how it ended.
@@ -90,13 +91,15 @@ impl JobPod {
         self.phase() == "Succeeded"
     }
 
-    /// A terminating pod counts as failed, unless the Job waits for its terminal phase.
+    /// Whether it has a failure that is yet to be counted. A pod that the controller stops loses its finalizer first,
+    /// so it never has one. A terminating pod has, unless the Job waits for its terminal phase.
     pub(super) fn has_failed(&self, spec: &JobSpec) -> bool {
-        match self.phase() {
-            "Succeeded" => false,
-            "Failed" => true,
-            _ => self.is_deleting() && !only_replace_failed_pods(spec),
-        }
+        self.is_tracked()
+            && match self.phase() {
+                "Succeeded" => false,
+                "Failed" => true,
+                _ => self.is_deleting() && !only_replace_failed_pods(spec),
+            }
     }
 
     /// What the Job's `podFailurePolicy` does about its failure.
@@ -106,11 +109,26 @@ impl JobPod {
         })
     }
 
-    /// The Unix time at which its last container terminated; failing that, of its deletion or creation.
+    /// The Unix time at which its last container terminated; failing that, at which it became unready, its deletion
+    /// began, or it was created.
     pub(super) fn finish_time(&self) -> i64 {
-        let containers = self.fields.status.container_statuses.iter().flatten();
-        let finished = containers.filter_map(|container| container.terminated()?.finished_at.as_ref()).max();
-        let time = finished.or(self.fields.metadata.deletion_timestamp.as_ref());
-        time.map_or_else(|| self.created(), |time| time.0.as_second())
+        let Fields { metadata, status } = &self.fields;
+        let terminated = || {
+            let containers =
+                status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+            let times =
+                containers.map(|container| Some(container.terminated()?.finished_at.as_ref()?.0.as_second()));
+            times.collect::<Option<Vec<_>>>()?.into_iter().max()
+        };
+        let unready = || {
+            let ready =
+                conditions::find(&status.conditions, "Ready").filter(|ready| ready.status == "False")?;
+            Some(ready.last_transition_time.as_ref()?.0.as_second())
+        };
+        let deleted = || {
+            let grace = metadata.deletion_grace_period_seconds.unwrap_or(0);
+            Some(metadata.deletion_timestamp.as_ref()?.0.as_second().saturating_sub(grace))
+        };
+        terminated().or_else(unready).or_else(deleted).unwrap_or_else(|| self.created())
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn match_rules(policy: &PodFailurePolicy, pod: &ObjectKey, status: &S
 fn match_exit_codes(rule: &PodFailurePolicyRule, pod: &ObjectKey, status: &Status) -> Option<String> {
     let requirement = rule.on_exit_codes.as_ref()?;
     let only = requirement.container_name.as_deref().unwrap_or_default();
-    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     containers.filter(|container| only.is_empty() || container.name == only).find_map(|container| {
         let code = container.terminated()?.exit_code;
         let matches = code != 0 && requirement.values.contains(&code) == (requirement.operator != "NotIn");

@@ -127,9 +127,9 @@ impl PodCounts {
         self.completed_indexes.is_none() || pod.index.is_some_and(|index| index < completions(spec))
     }
 
-    /// The indexes that are neither finished nor `active`; `None` unless the Job is Indexed.
-    pub(super) fn pending_indexes(&self, spec: &JobSpec, active: &Indexes) -> Option<Indexes> {
-        let taken = self.completed_indexes.as_ref()?.union(active);
+    /// The indexes that are neither finished nor `running`; `None` unless the Job is Indexed.
+    pub(super) fn pending_indexes(&self, spec: &JobSpec, running: &Indexes) -> Option<Indexes> {
+        let taken = self.completed_indexes.as_ref()?.union(running);
         let taken = self.failed_indexes.iter().fold(taken, |taken, failed| taken.union(failed));
         Some(taken.complement(completions(spec)))
     }

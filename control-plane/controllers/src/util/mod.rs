@@ -1,12 +1,14 @@
 //! What several controllers share. Upstream: the top of `pkg/controller`.
 
 pub(crate) mod allowance;
+pub(crate) mod bug;
 pub(crate) mod controller_ref;
 pub(crate) mod hash;
 pub(crate) mod index;
 pub(crate) mod int_or_percent;
 pub(crate) mod pod;
 pub(crate) mod pod_control;
+pub(crate) mod requeue;
 pub(crate) mod template;
 
 use skiff_kube::Cached;

@@ -6,9 +6,9 @@ use skiff_apiserver::engine::Propagation;
 use crate::cluster::{Cluster, controlled_by, pod, template};
 use crate::node::{DONE, FAILS};
 
-const PLACE: (&str, &str, &str) = ("batch", "jobs", "work");
+pub(crate) const PLACE: (&str, &str, &str) = ("batch", "jobs", "work");
 
-fn job(image: &str, more: Value) -> Value {
+pub(crate) fn job(image: &str, more: Value) -> Value {
     let mut template = template("work", image);
     template["spec"]["restartPolicy"] = "Never".into();
     let mut job = json!({ "metadata": { "name": "work" }, "spec": { "template": template } });
@@ -18,7 +18,7 @@ fn job(image: &str, more: Value) -> Value {
     job
 }
 
-fn holds(job: &Value, kind: &str) -> bool {
+pub(crate) fn holds(job: &Value, kind: &str) -> bool {
     let conditions = job["status"]["conditions"].as_array().into_iter().flatten();
     conditions.clone().any(|condition| condition["type"] == kind && condition["status"] == "True")
 }
@@ -238,7 +238,7 @@ async fn an_adopted_pod_is_tracked_and_a_second_one_for_an_index_goes() {
 }
 
 #[tokio::test]
-async fn a_deleted_pod_that_never_had_a_node_fails_and_is_replaced() {
+async fn a_deleted_pod_that_never_had_a_node_fails_and_is_replaced_after_the_back_off() {
     let (cluster, mut work) = (Cluster::start().await, job("i", json!({ "podReplacementPolicy": "Failed" })));
     work["spec"]["template"]["spec"]["nodeSelector"] = json!({ "no": "node" });
     cluster.create("batch", "jobs", work).await;
@@ -247,6 +247,12 @@ async fn a_deleted_pod_that_never_had_a_node_fails_and_is_replaced() {
         .delete(("", "pods", pods[0]["metadata"]["name"].as_str().unwrap()), Propagation::Background)
         .await;
     cluster.until(PLACE, |job| job["status"]["failed"] == 1 && job["status"]["active"] == 1).await;
+    let created = |pods: &[Value]| {
+        chrono::DateTime::parse_from_rfc3339(pods[0]["metadata"]["creationTimestamp"].as_str().unwrap())
+            .unwrap()
+    };
+    let next = cluster.until_all("", "pods", |pods| pods.len() == 1).await;
+    assert!((created(&next) - created(&pods)).num_seconds() >= 10, "{next:#?}");
 }
 
 #[tokio::test]

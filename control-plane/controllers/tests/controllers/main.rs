@@ -2,6 +2,7 @@
 
 mod addons;
 mod admission_policies;
+mod aggregated;
 mod autoscaling;
 mod bounds;
 mod cluster;
@@ -15,6 +16,7 @@ mod idle;
 mod jobs;
 mod local_path;
 mod loopback;
+mod lost_nodes;
 mod manifests;
 mod node;
 mod packaged;
@@ -27,9 +29,12 @@ mod roles;
 mod scheduling;
 mod servicelb;
 mod services;
+mod simulation;
 mod stateful;
 mod storage_protection;
 mod tokens;
+mod troubled_jobs;
+mod troubled_workloads;
 mod upgrade;
 mod upstream_workloads;
 mod volume_scheduling;
