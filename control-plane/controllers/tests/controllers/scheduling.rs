@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, template};
+use crate::cluster::{Cluster, condition, template};
+use crate::troubled_workloads::refuse;
 
 fn pod(name: &str, cpu: &str, class: &str) -> Value {
     let mut spec = template("x", "i")["spec"].clone();
@@ -86,4 +87,26 @@ async fn a_preemptor_whose_nominated_node_is_deleted_preempts_on_another() {
     cluster.delete(("", "nodes", first), Propagation::Background).await;
     cluster.until(place, |pod| pod["status"]["nominatedNodeName"] == other).await;
     cluster.until(("", "pods", other), |pod| pod["metadata"]["deletionTimestamp"].is_string()).await;
+}
+
+#[tokio::test]
+async fn a_refused_binding_is_reported_and_tried_again() {
+    let cluster = Cluster::start().await;
+    refuse(&cluster, "CREATE", "pods/binding", "true").await;
+    cluster.create("", "pods", pod("held", "1", "")).await;
+    let event = cluster.until_event("held", "FailedScheduling").await;
+    assert!(
+        event["message"].as_str().unwrap().starts_with("running Bind plugin \"DefaultBinder\": "),
+        "{event}"
+    );
+    cluster
+        .until(("", "pods", "held"), |pod| condition(pod, "PodScheduled")["reason"] == "SchedulerError")
+        .await;
+    cluster
+        .delete(
+            ("admissionregistration.k8s.io", "validatingadmissionpolicybindings", "no"),
+            Propagation::Background,
+        )
+        .await;
+    cluster.until(("", "pods", "held"), runs).await;
 }

@@ -39,16 +39,11 @@ use crate::queue::{QueuedPod, SchedulingQueue};
 /// With so many writes in flight, no further pod is scheduled.
 const MAX_WRITES: usize = 64;
 
-/// A pod's binding or preemption has failed.
-struct Failure {
-    queued: QueuedPod,
-    retry: bool,
-}
-
 /// How a write has ended.
 enum Outcome {
     Done,
-    Failed(Failure),
+    /// A pod has to be scheduled again.
+    Failed(QueuedPod),
     /// A failure that is yet to be reported in the pod's status.
     Error(QueuedPod, String),
     Extended(QueuedPod, Result<Verdicts, ExtenderError>),
@@ -133,7 +128,7 @@ pub(crate) async fn list_and_watch(
             })
         {
             tracing::error!(pod = %queued.pod.key, %error, "failed to schedule pod");
-            scheduler.on_failure(Failure { queued, retry: true });
+            scheduler.on_failure(queued);
         }
         scheduler.queue.update_metrics();
         let has_work = scheduler.can_schedule() && scheduler.queue.has_active();
@@ -260,7 +255,7 @@ impl Scheduler {
             Outcome::Extended(queued, result) => self.on_extended(queued, result),
             Outcome::ClaimsWritten(written) => self.on_claims_written(written),
             Outcome::DevicesAttached(queued, node, result) => self.on_devices_attached(queued, node, result),
-            Outcome::Failed(failure) => self.on_failure(failure),
+            Outcome::Failed(queued) => self.on_failure(queued),
             Outcome::RejectionReported(pod, error) => self.on_rejection_reported(pod, error),
             Outcome::VolumesWritten { uid, attempt, result } => {
                 self.on_volumes_written(&uid, attempt, result)
@@ -268,7 +263,7 @@ impl Scheduler {
         }
     }
 
-    fn on_failure(&mut self, Failure { queued, retry }: Failure) {
+    fn on_failure(&mut self, queued: QueuedPod) {
         let pod = queued.pod.clone();
         let current = self.pods.get(&pod.key).filter(|current| current.uid().is_ok_and(|uid| uid == pod.uid));
         // It may be bound after all: by a binding that only seemed to fail, or by another client.
@@ -276,7 +271,7 @@ impl Scheduler {
             return;
         }
         self.forget_pod(&pod.uid);
-        if retry && current.is_some() {
+        if current.is_some_and(|current| !current.is_deleting()) {
             self.queue.add_unschedulable(queued, false, Instant::now());
             self.queue.requeue(|other| other.uid == pod.uid);
         }
@@ -284,14 +279,17 @@ impl Scheduler {
 
     /// Reports an error in a pod's status, and retries the pod.
     fn fail(&mut self, queued: QueuedPod, message: String) {
-        let cached = self.pods.get(&queued.pod.key).filter(|pod| self.pods.node_name(pod).is_empty());
+        let cached = self
+            .pods
+            .get(&queued.pod.key)
+            .filter(|pod| self.pods.node_name(pod).is_empty() && !pod.is_deleting());
         if let Some(cached) = cached.filter(|pod| pod.uid().is_ok_and(|uid| uid == queued.pod.uid)) {
             let (writer, pod) = (self.writer.clone(), queued.pod.clone());
             let report =
                 async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
             self.spawn_report(report, Outcome::Done);
         }
-        self.on_failure(Failure { queued, retry: true });
+        self.on_failure(queued);
     }
 
     /// `verdicts` is `None` until the extenders have been called.
@@ -378,7 +376,7 @@ impl Scheduler {
                 return Outcome::Done;
             };
             tracing::debug!(pod = %queued.pod.key, %error, "failed to bind pod");
-            Outcome::Failed(Failure { queued, retry: !(error.is_not_found() || error.is_conflict()) })
+            Outcome::Error(queued, format!("running Bind plugin \"DefaultBinder\": {error}"))
         };
         self.writes.push(bind.boxed());
     }

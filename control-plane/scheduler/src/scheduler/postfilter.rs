@@ -8,7 +8,7 @@ use futures::FutureExt;
 use skiff_kube::ObjectKey;
 use skiff_kube::recovery::recover;
 
-use super::{Failure, Outcome, Scheduler};
+use super::{Outcome, Scheduler};
 use crate::algorithm::{Cycle, Preemption};
 use crate::config::Profile;
 use crate::framework::PodInfo;
@@ -61,15 +61,14 @@ impl Scheduler {
         // A victim in PreBind has not started, so it returns to the queue and is not deleted.
         candidate.victims.retain(|victim| {
             let Some(prebind) = self.stop_waiting(&victim.uid) else { return true };
-            let failure = Failure { queued: prebind.queued, retry: true };
-            self.writes.push(std::future::ready(Outcome::Failed(failure)).boxed());
+            self.writes.push(std::future::ready(Outcome::Failed(prebind.queued)).boxed());
             false
         });
         let writer = self.writer.clone();
         let preempt = async move {
             match recover(writer.preempt(&queued.pod, &candidate)).await {
                 Ok(()) => Outcome::Done,
-                Err(_) => Outcome::Failed(Failure { queued, retry: true }),
+                Err(_) => Outcome::Failed(queued),
             }
         };
         self.writes.push(preempt.boxed());
