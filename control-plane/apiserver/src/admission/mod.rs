@@ -17,6 +17,7 @@ mod deny;
 mod dynamic;
 mod escalation;
 mod event_rate_limit;
+pub(crate) mod exemption;
 mod external_ips;
 mod images;
 mod limit_ranger;

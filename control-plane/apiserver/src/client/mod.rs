@@ -12,7 +12,6 @@ mod loopback;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Method;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -115,7 +114,7 @@ impl Client {
     /// # Errors
     /// 404: the path is not served. 503: its APIService is unavailable. Others as over HTTP.
     pub fn ask<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Value>> {
-        self.server.ask(&self.user, Method::GET, path)
+        self.server.ask(&self.user, skiff_kube::Request::get(path.to_owned()))
     }
 
     /// Reads an object from the datastore, not from a cache.

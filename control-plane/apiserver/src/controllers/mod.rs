@@ -10,6 +10,7 @@
 //! They need no leader election: every step is idempotent. The other controllers are in `skiff-controllers`.
 
 mod apiservice;
+mod content;
 mod crd;
 mod flowcontrol;
 mod namespace;

@@ -2,6 +2,7 @@
 //!
 //! Upstream: `EvictionREST` in `pkg/registry/core/pod/storage`.
 
+use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_kube::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
@@ -10,6 +11,7 @@ use skiff_kube::{Object, conditions};
 use skiff_status::GroupResource;
 
 use super::binding::{created, set_condition};
+use crate::admission::exemption::without_admission;
 use crate::engine::{Change, DeleteOptions, ListQuery};
 use crate::error::{Cause, Error, Result};
 use crate::object;
@@ -102,7 +104,9 @@ impl ApiServer {
                 Ok(())
             });
             let status = target.clone().with_subresource("status");
-            let (marked, _) = self.engine.update(&RequestContext::server(), &status, &change).await?;
+            let (marked, _) =
+                without_admission(self.engine.update(&RequestContext::server(), &status, &change).boxed())
+                    .await?;
             if !options.version.is_empty() {
                 options.version = object::text(&marked, "metadata.resourceVersion").to_owned();
             }

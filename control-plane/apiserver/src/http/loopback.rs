@@ -24,13 +24,17 @@ fn written(response: impl Into<Persisted>) -> Result<Written> {
 }
 
 impl ApiServer {
-    /// Serves a request for one object. Any other GET, of a list or an aggregated API, takes the whole HTTP path.
+    /// Serves a request for one object. Any other GET, and a request to an aggregated API, takes the whole HTTP path.
     pub(crate) async fn serve_loopback(&self, mut ctx: RequestContext, request: Request) -> Result<Written> {
         let Request { method, path, content_type, body } = request;
         let uri: Uri = path.parse().map_err(|error| Error::bad_request(format!("invalid path: {error}")))?;
         let call = path::parse(&self.registry(), &method, &RequestInfo::new(&method, &uri)?);
-        if method == Method::GET && !matches!(call, Ok(Some(ResourceCall { verb: Verb::Get, .. }))) {
-            return written(self.ask(&ctx.user, method, &path).await?);
+        let is_other_get =
+            method == Method::GET && !matches!(call, Ok(Some(ResourceCall { verb: Verb::Get, .. })));
+        let is_aggregated =
+            !matches!(call, Ok(Some(_))) && self.api_services.borrow().at(uri.path()).is_some();
+        if is_other_get || is_aggregated {
+            return written(self.ask(&ctx.user, Request { method, path, content_type, body }).await?);
         }
         let ResourceCall { target, verb } = call?.ok_or_else(Error::unknown_resource)?;
         offload::authorized(verb.writes(), Flow::new(&target.namespace, &ctx.user.name, true));
@@ -80,7 +84,7 @@ impl ApiServer {
 
     /// Starts a watch, on the whole HTTP path.
     pub(crate) async fn stream(&self, user: &User, path: &str) -> Result<ByteStream, skiff_kube::Error> {
-        let (parts, body) = self.respond_as(user, Method::GET, path).await?.into_parts();
+        let (parts, body) = self.respond_as(user, Request::get(path.to_owned())).await?.into_parts();
         if !parts.status.is_success() {
             return Err(skiff_kube::Error::from_response(parts.status.as_u16(), &body::whole(body).await?));
         }

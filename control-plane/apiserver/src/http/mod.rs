@@ -52,7 +52,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -112,11 +112,11 @@ impl ApiServer {
     pub(crate) fn ask<'a>(
         &'a self,
         user: &'a User,
-        method: Method,
-        path: &'a str,
+        request: skiff_kube::Request,
     ) -> BoxFuture<'a, Result<Value>> {
         async move {
-            let (parts, body) = self.respond_as(user, method, path).await?.into_parts();
+            let path = request.path.clone();
+            let (parts, body) = self.respond_as(user, request).await?.into_parts();
             let document = tokio::time::timeout(
                 LOOPBACK_TIMEOUT,
                 Limited::new(body, MAX_LOOPBACK_RESPONSE_BYTES).collect(),
@@ -135,10 +135,13 @@ impl ApiServer {
         .boxed()
     }
 
-    /// Serves a request without a body as if a client certificate had named the user.
-    async fn respond_as(&self, user: &User, method: Method, path: &str) -> Result<Response> {
-        let request = Request::builder().method(method).uri(path).body(Body::empty());
-        let mut request = request.map_err(Error::internal)?;
+    /// Serves a request as if a client certificate had named the user.
+    async fn respond_as(&self, user: &User, request: skiff_kube::Request) -> Result<Response> {
+        let mut builder = Request::builder().method(request.method).uri(request.path);
+        if !request.body.is_empty() {
+            builder = builder.header(header::CONTENT_TYPE, request.content_type);
+        }
+        let mut request = builder.body(Body::from(request.body)).map_err(Error::internal)?;
         request
             .extensions_mut()
             .insert(X509Identity { name: user.name.clone(), groups: user.groups.clone() });

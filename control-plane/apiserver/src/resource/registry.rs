@@ -2,7 +2,7 @@
 //!
 //! Upstream: `meta.RESTMapper`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::{Resource, Subresource, table};
@@ -69,6 +69,15 @@ impl Registry {
         self.resources.iter()
     }
 
+    /// Each persisted resource once: in its storage version, or in the preferred one where that is not served.
+    pub(crate) fn persisted(&self) -> impl Iterator<Item = &Arc<Resource>> {
+        let storage_versions = self.iter().filter(|resource| resource.is_storage_version());
+        let mut seen: HashSet<String> = storage_versions.map(|resource| resource.qualified()).collect();
+        self.iter().filter(move |resource| {
+            resource.is_storage_version() || resource.custom.is_some() && seen.insert(resource.qualified())
+        })
+    }
+
     /// The groups in the order of discovery, each with its versions, the preferred one first.
     #[must_use]
     pub fn groups(&self) -> Vec<(&str, Vec<&str>)> {
@@ -95,8 +104,6 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
-
     use skiff_schema::Schemas;
 
     use super::*;

@@ -4,17 +4,19 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use skiff_kube::conditions;
 use skiff_strategy::apiextensions::Crd;
 use skiff_strategy::apiextensions::v1::CustomResourceDefinitionStatus;
 
-use crate::engine::{Change, DeleteOptions, ListQuery, Propagation};
+use crate::admission::exemption::without_admission;
+use crate::controllers::content::Terminating;
+use crate::engine::Change;
 use crate::error::Result;
 use crate::object;
-use crate::request::{RequestContext, Target};
+use crate::request::Target;
 use crate::resource::Resource;
 use crate::resource::crd::{self, CLEANUP, TERMINATING};
-use crate::selector::Selector;
 use crate::server::ApiServer;
 
 /// Whether a CRD waits for its objects to be deleted.
@@ -48,16 +50,19 @@ impl ApiServer {
                 let version = crd.spec.versions.iter().flatten().find(|version| version.storage)?;
                 crd::resource(&crd.spec, version, &crd.spec.names).map(Arc::new)
             });
-        if let Some(resource) = storage_version
-            && !self.delete_custom_resources(&resource).await?
-        {
-            return Ok(false);
+        let uid = crd.metadata.uid.clone().unwrap_or_default();
+        if let Some(resource) = storage_version {
+            let terminating = Terminating { target: target.clone(), uid: uid.clone() };
+            // So may the admission webhooks of its operator.
+            let left = without_admission(self.delete_content(&terminating, &resource, "").boxed()).await?;
+            if !left.objects.is_empty() {
+                return Ok(false);
+            }
         }
         // Watchers must get the DELETED events before their watch is terminated.
         for resource in served {
             self.engine.caches.drained(resource).await;
         }
-        let uid = crd.metadata.uid.clone().unwrap_or_default();
         let change = Change::edit(move |crd| {
             if object::text(crd, "metadata.uid") == uid
                 && let Some(finalizers) = crd["metadata"]["finalizers"].as_array_mut()
@@ -67,19 +72,5 @@ impl ApiServer {
             Ok(())
         });
         self.update_crd(target, &change).await.map(|()| true)
-    }
-
-    /// Returns whether none is left.
-    async fn delete_custom_resources(&self, resource: &Arc<Resource>) -> Result<bool> {
-        let all = ListQuery::newest(Selector::default());
-        let (one, mut unreadable) = (ListQuery { limit: 1, ..all.clone() }, Vec::new());
-        let found = self.engine.list_reporting_unreadable(resource, &one, &mut unreadable).await?;
-        if found.objects.is_empty() && unreadable.is_empty() {
-            return Ok(true);
-        }
-        let options =
-            DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
-        self.engine.delete_collection(&RequestContext::server(), resource, &all, &options).await?;
-        Ok(self.engine.list(resource, &one).await?.objects.is_empty())
     }
 }

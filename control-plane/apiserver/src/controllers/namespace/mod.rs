@@ -10,7 +10,6 @@ mod aggregated;
 mod remaining;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -21,13 +20,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use self::remaining::RemainingContent;
+use super::content::Terminating;
 use crate::cache::WatchBatch;
-use crate::engine::{Change, DeleteOptions, ListQuery, Listed, Propagation};
+use crate::engine::Change;
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::{RequestContext, Target};
-use crate::resource::{Resource, SubresourceKind};
-use crate::selector::Selector;
+use crate::resource::SubresourceKind;
 use crate::server::ApiServer;
 use skiff_kube::recovery::recover;
 
@@ -39,26 +38,8 @@ const REQUEUE_DELAY: (Duration, Duration) = (Duration::from_millis(250), Duratio
 const CONCURRENT_DELETIONS: usize = 10;
 /// The finalizer of a namespace whose content is to be deleted.
 const FINALIZER: &str = "kubernetes";
-/// Maximum objects listed to report what remains of a resource.
-const MAX_LISTED: usize = 500;
 /// The ConfigMap that publishes the root CA.
 const ROOT_CA_CONFIG_MAP: &str = "kube-root-ca.crt";
-
-/// A namespace whose content is being deleted.
-struct Terminating {
-    target: Target,
-    uid: String,
-}
-
-impl Terminating {
-    /// A conflict if `namespace` is another one of the same name.
-    fn check(&self, namespace: &Value) -> Result<()> {
-        match object::text(namespace, "metadata.uid") == self.uid {
-            true => Ok(()),
-            false => Err(Error::modified(&self.target.resource, &self.target.name)),
-        }
-    }
-}
 
 /// Separate limits, so that no deletion delays the defaults of a new namespace.
 struct Workers {
@@ -150,8 +131,8 @@ impl ApiServer {
                         requeue.reset(waiting.len() == 1);
                     }
                 }
-                batch = changes.next() => due.extend(changed(&batch?, false)),
-                batch = losses.next() => due.extend(changed(&batch?, true)),
+                batch = changes.next() => due.extend(changed_namespaces(&batch?, &waiting)),
+                batch = losses.next() => due.extend(namespaces_of_deleted(&batch?)),
                 batch = written.next() => due.extend(root_ca_changes(&batch?)),
                 renewed = ca_bundle.changed() => {
                     if renewed.is_err() {
@@ -241,29 +222,21 @@ impl ApiServer {
         let terminating =
             Terminating { target: namespace.clone(), uid: object::text(found, "metadata.uid").to_owned() };
         let registry = self.registry();
-        let pods = registry.get("", "v1", "pods").into_iter();
-        // Each resource once: in its storage version, or in another where that is not served.
-        let storage_versions = registry.iter().filter(|resource| resource.is_storage_version());
-        let mut seen: BTreeSet<String> = storage_versions.map(|resource| resource.qualified()).collect();
-        let is_cleared = |resource: &&Arc<Resource>| {
-            resource.namespaced
-                && resource.builtin() != "Pod"
-                && (resource.is_storage_version()
-                    || resource.custom.is_some() && seen.insert(resource.qualified()))
-        };
-        let resources: Vec<&Arc<Resource>> = pods.chain(registry.iter().filter(is_cleared)).collect();
+        let (pods, others): (Vec<_>, Vec<_>) = registry
+            .persisted()
+            .filter(|resource| resource.namespaced)
+            .partition(|resource| resource.builtin() == "Pod");
         let mut remaining = RemainingContent::default();
-        for resource in resources {
-            remaining.add(resource, &self.delete_all_in(resource, &terminating).await?)?;
-            // Pods' dependencies must outlive them.
-            if resource.builtin() == "Pod" && !remaining.is_empty() {
-                break;
-            }
+        for resource in pods {
+            remaining.add(resource, self.delete_content(&terminating, resource, &namespace.name).await)?;
         }
+        // Pods' dependencies must outlive them.
         if remaining.is_empty() {
-            for (resource, count) in self.delete_aggregated_content(&terminating).await? {
-                remaining.keep(resource, count);
+            for resource in others {
+                remaining
+                    .add(resource, self.delete_content(&terminating, resource, &namespace.name).await)?;
             }
+            self.delete_aggregated_content(&terminating, &mut remaining).await;
         }
         if !remaining.is_empty() {
             return self.update_namespace_conditions(terminating, remaining).await.map(|()| false);
@@ -299,45 +272,6 @@ impl ApiServer {
         });
         self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
     }
-
-    /// Fails if the namespace is gone or replaced. Otherwise, what was listed before this call is its content.
-    async fn check_terminating(&self, terminating: &Terminating) -> Result<()> {
-        terminating.check(&self.engine.get(&terminating.target, false).await?.value()?)
-    }
-
-    /// Deletes all objects of a resource in a namespace; returns those that remain.
-    async fn delete_all_in(&self, resource: &Arc<Resource>, terminating: &Terminating) -> Result<Listed> {
-        let namespace = terminating.target.name.as_str();
-        let query = ListQuery::newest(Selector::new(resource, namespace, "", "")?);
-        let one = ListQuery { limit: 1, ..query.clone() };
-        let mut unreadable = Vec::new();
-        let found = self.engine.list_reporting_unreadable(resource, &one, &mut unreadable).await?;
-        if found.objects.is_empty() && unreadable.is_empty() {
-            return Ok(found);
-        }
-        unreadable.clear();
-        let listed = self.engine.list_reporting_unreadable(resource, &query, &mut unreadable).await?;
-        self.check_terminating(terminating).await?;
-        // An unreadable object has no UID to compare.
-        let mut content: Vec<_> = unreadable
-            .iter()
-            .filter_map(|key| key.split_once('/'))
-            .map(|(_, name)| (name, String::new()))
-            .collect();
-        for stored in &listed.objects {
-            content.push((stored.name(), stored.uid().to_owned()));
-        }
-        for (name, uid) in content {
-            let options =
-                DeleteOptions { propagation: Some(Propagation::Background), uid, ..DeleteOptions::default() };
-            let target = Target::new(resource, namespace, name);
-            match self.engine.delete_any(&RequestContext::server(), &target, &options).await {
-                Err(error) if !error.is_not_found() => return Err(error),
-                _ => {}
-            }
-        }
-        self.engine.list(resource, &ListQuery { limit: MAX_LISTED, ..query }).await
-    }
 }
 
 /// The namespaces whose root CA ConfigMap was changed or deleted.
@@ -347,11 +281,19 @@ fn root_ca_changes(batch: &WatchBatch) -> Vec<String> {
     objects.filter(|map| map.name() == ROOT_CA_CONFIG_MAP).map(|map| map.namespace().to_owned()).collect()
 }
 
-/// The names of the changed namespaces; with `losses`, the namespaces of deleted objects.
-fn changed(batch: &WatchBatch, losses: bool) -> Vec<String> {
-    let changes = batch.changes.iter().filter(|change| !losses || change.after.is_none());
-    let objects = changes.filter_map(|change| change.after.as_ref().or(change.before.as_ref()));
-    objects.map(|object| if losses { object.namespace() } else { object.name() }.to_owned()).collect()
+/// The names of the changed namespaces. One that is terminating and `waiting` keeps its backoff: the error in its
+/// conditions may read differently at each attempt, and on each server.
+fn changed_namespaces(batch: &WatchBatch, waiting: &BTreeSet<String>) -> Vec<String> {
+    let names = batch.changes.iter().filter_map(|change| match (&change.before, &change.after) {
+        (Some(before), Some(after)) if before.is_deleting() && waiting.contains(after.name()) => None,
+        (before, after) => Some(after.as_ref().or(before.as_ref())?.name().to_owned()),
+    });
+    names.collect()
+}
+
+fn namespaces_of_deleted(batch: &WatchBatch) -> Vec<String> {
+    let deletions = batch.changes.iter().filter(|change| change.after.is_none());
+    deletions.filter_map(|change| Some(change.before.as_ref()?.namespace().to_owned())).collect()
 }
 
 #[cfg(test)]

@@ -5,37 +5,35 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skiff_apimachinery::limits::{CAUSE_BYTES, truncated};
 
 use crate::engine::Listed;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::object;
 use crate::resource::Resource;
 
-/// The failure conditions that are always False, since discovery is local.
-const GOOD: [(&str, &str, &str); 3] = [
-    ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
-    (
-        "NamespaceDeletionGroupVersionParsingFailure",
-        "ParsedGroupVersions",
-        "All legacy kube types successfully parsed",
-    ),
-    (
-        "NamespaceDeletionContentFailure",
-        "ContentDeleted",
-        "All content successfully deleted, may be waiting on finalization",
-    ),
-];
-
-/// The counts of remaining objects, by resource and by finalizer.
+/// The counts of remaining objects, by resource and by finalizer, and the failures that may have left more.
 #[derive(Debug, Default)]
 pub(super) struct RemainingContent {
     resources: BTreeMap<String, i64>,
     finalizers: BTreeMap<String, usize>,
+    /// One for each resource.
+    errors: Vec<String>,
+    /// The groups and versions of aggregated APIs.
+    unavailable: Vec<String>,
 }
 
 impl RemainingContent {
     pub(super) fn is_empty(&self) -> bool {
-        self.resources.is_empty()
+        self.resources.is_empty() && self.errors.is_empty() && self.unavailable.is_empty()
+    }
+
+    pub(super) fn add_error(&mut self, resource: &str, error: &Error) {
+        self.errors.push(format!("{resource}: {error}"));
+    }
+
+    pub(super) fn add_unavailable(&mut self, group_version: String) {
+        self.unavailable.push(group_version);
     }
 
     /// Adds a count for a resource, named like `pods.` or `deployments.apps`.
@@ -43,8 +41,11 @@ impl RemainingContent {
         self.resources.insert(resource, count);
     }
 
-    /// Adds the objects of a list.
-    pub(super) fn add(&mut self, resource: &Resource, listed: &Listed) -> Result<()> {
+    /// Adds the objects that a deletion has left, or its error.
+    pub(super) fn add(&mut self, resource: &Resource, left: Result<Listed>) -> Result<()> {
+        let Ok(listed) = left.inspect_err(|error| self.add_error(&resource.qualified(), error)) else {
+            return Ok(());
+        };
         let count = i64::try_from(listed.objects.len()).unwrap_or(i64::MAX);
         if count == 0 {
             return Ok(());
@@ -81,9 +82,37 @@ impl RemainingContent {
                 format!("Some content in the namespace has finalizers remaining: {finalizers}"),
             ),
         };
-        let good = GOOD.map(|(kind, reason, message)| (kind, ("False", reason, message.to_owned())));
-        let open = [("NamespaceContentRemaining", content), ("NamespaceFinalizersRemaining", finalizing)];
-        let all = good.into_iter().chain(open);
+        let list = |failures: &[String]| truncated(failures.join(", "), CAUSE_BYTES);
+        let discovery = match self.unavailable.len() {
+            0 => ("False", "ResourcesDiscovered", "All resources successfully discovered".to_owned()),
+            count => (
+                "True",
+                "DiscoveryFailed",
+                format!("Discovery failed for some groups, {count} failing: {}", list(&self.unavailable)),
+            ),
+        };
+        let deletion = match self.errors.len() {
+            0 => (
+                "False",
+                "ContentDeleted",
+                "All content successfully deleted, may be waiting on finalization".to_owned(),
+            ),
+            count => (
+                "True",
+                "ContentDeletionFailed",
+                format!("Failed to delete all resource types, {count} remaining: {}", list(&self.errors)),
+            ),
+        };
+        let parsing =
+            ("False", "ParsedGroupVersions", "All legacy kube types successfully parsed".to_owned());
+        let all = [
+            ("NamespaceDeletionDiscoveryFailure", discovery),
+            ("NamespaceDeletionGroupVersionParsingFailure", parsing),
+            ("NamespaceDeletionContentFailure", deletion),
+            ("NamespaceContentRemaining", content),
+            ("NamespaceFinalizersRemaining", finalizing),
+        ]
+        .into_iter();
         all.map(|(kind, (status, reason, message))| {
             let mut known = before.as_array().into_iter().flatten();
             let same = known.find(|known| known["type"] == kind && known["status"] == status);
