@@ -96,3 +96,30 @@ async fn a_cluster_scoped_object_that_names_a_namespaced_owner_stays() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn custom_resources_are_collected_where_their_storage_version_is_not_served() {
+    let cluster = Cluster::idle().await;
+    cluster.define_things().await;
+    let add_v2 = |crd: &mut Value| {
+        let (mut old, mut new) = (crd["spec"]["versions"][0].clone(), crd["spec"]["versions"][0].clone());
+        (old["served"], new["storage"], new["name"]) = (json!(false), json!(false), json!("v2"));
+        crd["spec"]["versions"] = json!([old, new]);
+    };
+    cluster.edit(("apiextensions.k8s.io", "customresourcedefinitions", "things.example.com"), add_v2).await;
+    cluster
+        .client
+        .resource_within("example.com/v2", "Thing", std::time::Duration::from_secs(120))
+        .await
+        .unwrap();
+    cluster.manage("a");
+    let metadata =
+        json!({ "name": "t", "ownerReferences": controlled_by(&map(&cluster, "owner", &[]).await) });
+    let thing = json!({ "apiVersion": "example.com/v2", "kind": "Thing", "metadata": metadata });
+    let owners = controlled_by(&cluster.create("example.com", "things", thing).await);
+    cluster
+        .create("", "configmaps", json!({ "metadata": { "name": "leaf", "ownerReferences": owners } }))
+        .await;
+    cluster.delete(place("owner"), Propagation::Background).await;
+    cluster.until_gone(place("leaf")).await;
+}

@@ -1,12 +1,18 @@
 //! The garbage collector: deletes objects whose ownerReferences all point to absent owners, and carries out
 //! foreground and orphan deletion.
 //!
-//! It never scans: a graph of all ownerReferences, fed by one metadata watch, names the objects to process.
+//! It never scans: a graph of all ownerReferences, fed by one metadata watch and by monitors of the aggregated APIs,
+//! names the objects to process.
 //!
 //! Upstream: `pkg/controller/garbagecollector`.
 
+mod discovery;
+mod monitor;
+
 use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -19,8 +25,11 @@ use skiff_kube::recovery::recover;
 use skiff_kube::workqueue::Queue;
 use skiff_kube::{Backoff, Error, Loopback, ObjectKey, Patch};
 use skiff_kubeapis::ownership::{self, FOREGROUND, Graph, ORPHAN, Propagation};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::discovery::{Discovery, deletable_resources};
+use self::monitor::Update;
 use crate::manager::ControllerContext;
 
 /// Objects that are processed at a time.
@@ -31,17 +40,23 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_se
 const RELIST_DELAY: Duration = Duration::from_secs(1);
 /// How often a patch is tried while others keep writing the object.
 const CONFLICT_RETRIES: usize = 16;
+/// How long after a start an owner waits for its dependents in aggregated APIs to be listed.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+/// Updates that the monitors may be ahead of the graph.
+const MAX_PENDING_UPDATES: usize = 256;
 
 type Node = ownership::Node<Arc<ApiResource>>;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn_task(run(context.client.clone()));
+    let discovery = Discovery::new(&context.client)?;
+    context.spawn(discovery.clone());
+    context.spawn_task(run(context.client.clone(), discovery));
     Ok(())
 }
 
-async fn run(client: Arc<dyn Loopback>) {
+async fn run(client: Arc<dyn Loopback>, discovery: Discovery) {
     loop {
-        match recover(list_and_watch(&*client)).await {
+        match recover(list_and_watch(&*client, &discovery)).await {
             Ok(()) => tracing::debug!("served resources changed; resyncing the garbage collector"),
             Err(error) => {
                 tracing::warn!(%error, "garbage collector watch failed; relisting");
@@ -52,14 +67,26 @@ async fn run(client: Arc<dyn Loopback>) {
 }
 
 /// Collects garbage until the served resources change.
-async fn list_and_watch(client: &dyn Loopback) -> Result<(), Error> {
+async fn list_and_watch(client: &dyn Loopback, discovery: &Discovery) -> Result<(), Error> {
     let (mut watch, mut graph) = (client.watch_metadata(), Graph::default());
     while let Some(page) = watch.next_page().await? {
         page.into_iter().for_each(|event| drop(graph.apply(event)));
     }
     let mut queue = Queue::new(RETRY);
     graph.pending().into_iter().for_each(|uid| queue.add(uid));
-    let collector = &GarbageCollector { client, graph: Mutex::new(graph) };
+    let aggregated = &discovery.resources().await?;
+    let (sender, mut updates) = mpsc::channel(MAX_PENDING_UPDATES);
+    let mut monitors: FuturesUnordered<_> =
+        aggregated.iter().map(|resource| monitor::run(client, resource.clone(), sender.clone())).collect();
+    let mut rediscovered = pin!(discovery.changed(aggregated));
+    let collector = &GarbageCollector {
+        client,
+        graph: Mutex::new(graph),
+        discovery,
+        aggregated,
+        unsynced: aggregated.len().into(),
+        started: Instant::now(),
+    };
     let mut workers = FuturesUnordered::new();
     loop {
         while workers.len() < WORKERS
@@ -74,6 +101,9 @@ async fn list_and_watch(client: &dyn Loopback) -> Result<(), Error> {
                 let mut graph = collector.graph.lock();
                 changes.into_iter().flat_map(|event| graph.apply(event)).for_each(|uid| queue.add(uid));
             }
+            Some(update) = updates.recv() => collector.apply(update).into_iter().for_each(|uid| queue.add(uid)),
+            Some(never) = monitors.next() => match never {},
+            () = &mut rediscovered => return Ok(()),
             Some((result, uid)) = workers.next(), if !workers.is_empty() => match result {
                 Ok(()) => queue.succeeded(uid, None, Instant::now()),
                 Err(error) => {
@@ -89,6 +119,12 @@ async fn list_and_watch(client: &dyn Loopback) -> Result<(), Error> {
 struct GarbageCollector<'a> {
     client: &'a dyn Loopback,
     graph: Mutex<Graph<Arc<ApiResource>>>,
+    discovery: &'a Discovery,
+    /// The resources that have a monitor.
+    aggregated: &'a [Arc<ApiResource>],
+    /// How many of them have not been listed yet.
+    unsynced: AtomicUsize,
+    started: Instant,
 }
 
 /// What an ownerReference points to.
@@ -118,6 +154,27 @@ fn list_patch<T: Clone + PartialEq + serde::Serialize>(
 }
 
 impl GarbageCollector<'_> {
+    /// Returns the objects to process.
+    fn apply(&self, update: Update) -> Vec<ownership::Uid> {
+        let Update::Object(event) = update else {
+            self.unsynced.fetch_sub(1, Ordering::Relaxed);
+            return Vec::new();
+        };
+        let mut graph = self.graph.lock();
+        // An aggregated API may show an object of another resource, with its UID.
+        let known = event.metadata.as_ref().and_then(|metadata| graph.get(&metadata.uid));
+        if known.is_some_and(|known| known.resource != event.resource) {
+            Vec::new()
+        } else {
+            graph.apply(*event)
+        }
+    }
+
+    fn has_synced(&self) -> bool {
+        self.started.elapsed() >= SYNC_TIMEOUT
+            || self.unsynced.load(Ordering::Relaxed) == 0 && self.discovery.is_complete(self.aggregated)
+    }
+
     async fn process(&self, uid: &str) -> Result<(), Error> {
         let Some(node) = self.graph.lock().get(uid).cloned() else { return Ok(()) };
         let Some(live) = self.get_live(&node.resource, &key(&node), uid).await? else { return Ok(()) };
@@ -125,11 +182,18 @@ impl GarbageCollector<'_> {
             return self.attempt_to_delete(&node, &live).await;
         }
         let Some(policy) = Propagation::from_finalizers(&live) else { return Ok(()) };
+        // A dependent that is not known yet would be deleted instead of orphaned.
+        if !self.has_synced() {
+            return Err(Error::NotSynced);
+        }
         let dependents = self.graph.lock().dependents(uid);
         if policy == Propagation::Orphan {
+            let mut result = Ok(());
             for dependent in dependents {
-                self.remove_owners(&dependent.node, &dependent.uid, &HashSet::from([uid])).await?;
+                result = result
+                    .and(self.remove_owners(&dependent.node, &dependent.uid, &HashSet::from([uid])).await);
             }
+            result?;
             self.remove_finalizer(&node, uid, ORPHAN).await
         } else if dependents.iter().any(|dependent| dependent.blocks) {
             // Each dependent is queued itself, and its deletion requeues this owner.
@@ -139,7 +203,7 @@ impl GarbageCollector<'_> {
         }
     }
 
-    /// Reads the object with a UID from the datastore. One that cannot be decoded is an error, never absent.
+    /// Reads the object with a UID, not from a cache. One that cannot be decoded is an error, never absent.
     async fn get_live(
         &self,
         resource: &ApiResource,
@@ -149,14 +213,18 @@ impl GarbageCollector<'_> {
         let object: PartialObjectMetadata = match self.client.send(resource.get(key, "")).await {
             Ok(body) => serde_json::from_slice(&body)?,
             // A version that is no longer served returns 404 too, though its objects exist.
-            Err(error) if error.is_not_found() && self.is_served(resource) => return Ok(None),
+            Err(error) if error.is_not_found() && self.is_served(resource).await? => return Ok(None),
             Err(error) => return Err(error),
         };
         Ok(Some(object.metadata).filter(|metadata| metadata.uid == uid))
     }
 
-    fn is_served(&self, resource: &ApiResource) -> bool {
-        self.client.resource_for_kind(&resource.api_version(), &resource.kind).is_some()
+    async fn is_served(&self, resource: &ApiResource) -> Result<bool, Error> {
+        if !self.aggregated.iter().any(|other| **other == *resource) {
+            return Ok(self.client.resource_for_kind(&resource.api_version(), &resource.kind).is_some());
+        }
+        let served = deletable_resources(self.client, &resource.group, &resource.version).await?;
+        Ok(served.iter().any(|other| **other == *resource))
     }
 
     /// Deletes an object if none of its owners is solid; otherwise removes its other ownerReferences.
@@ -213,9 +281,13 @@ impl GarbageCollector<'_> {
         })
     }
 
-    /// Whether an owner that is not in the graph, which may lag, is absent from the datastore too.
+    /// Whether an owner that is not in the graph, which may lag, is absent from its API too.
     async fn is_dangling(&self, owner: &OwnerReference, dependent: &Node) -> Result<bool, Error> {
-        let Some(resource) = self.client.resource_for_kind(&owner.api_version, &owner.kind) else {
+        let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
+        let aggregated =
+            self.aggregated.iter().find(|resource| resource.group == group && resource.kind == owner.kind);
+        let local = self.client.resource_for_kind(&owner.api_version, &owner.kind);
+        let Some(resource) = local.as_ref().or(aggregated.map(Arc::as_ref)) else {
             tracing::debug!(kind = owner.kind, "the owner's kind is not served; its dependent is kept");
             return Ok(false);
         };
@@ -233,7 +305,11 @@ impl GarbageCollector<'_> {
             return Ok(true);
         }
         let key = ObjectKey::new(&dependent.namespace, &owner.name);
-        Ok(self.get_live(&resource, &key, &owner.uid).await?.is_none())
+        match self.get_live(resource, &key, &owner.uid).await? {
+            // It may go again before its monitor has seen it, and so without an event.
+            Some(_) if local.is_none() => Err(Error::NotSynced),
+            live => Ok(live.is_none()),
+        }
     }
 
     async fn remove_finalizer(&self, node: &Node, uid: &str, finalizer: &str) -> Result<(), Error> {
