@@ -86,10 +86,11 @@ impl PodGcController {
         let mut oldest: Vec<PodSummary> = terminated.iter().filter_map(summary).collect();
         oldest.sort_by_cached_key(|pod| (!pod.is_evicted(), pod.created(), pod.key()));
         oldest.truncate(oldest.len().saturating_sub(self.terminated_pod_threshold));
+        let mut result = Ok(());
         for pod in &oldest {
-            force_delete(context, &self.pods, pod).await?;
+            result = result.and(force_delete(context, &self.pods, pod).await);
         }
-        Ok(())
+        result
     }
 
     async fn gc_orphaned(&self, context: &ReconcileContext, node: &ObjectKey) -> ReconcileResult {

@@ -95,43 +95,49 @@ pub(super) async fn reconcile(
     limits::check_slices(desired.len(), &metadata)?;
     limits::check_ports(desired.iter().map(|slice| slice.ports.len()).sum())?;
     let allowance = Allowance::new(&slices.lister, service.namespace());
-    // Without room for new slices, those that exist are still kept up to date.
-    let (mut kept, mut has_room) = (HashSet::new(), Ok(()));
+    let kept: HashSet<usize> = desired.iter().filter_map(|slice| slice.index).collect();
+    let mut surplus: Vec<usize> = (0..existing.len()).filter(|index| !kept.contains(index)).collect();
+    // Once a new slice is refused no other is tried, and those that exist are still kept up to date.
+    let (mut created, mut changed) = (Ok(()), Ok(()));
     for DesiredSlice { index, ports, endpoints } in desired {
-        let Some(index) = index else {
-            // The garbage collector would delete it again.
-            if service.is_deleting() || has_room.is_err() {
-                continue;
-            }
-            let (metadata, address_type) = (metadata.clone(), family.to_owned());
-            let new = EndpointSlice {
-                metadata,
-                address_type,
-                endpoints: Some(endpoints),
-                ports: Some(ports.to_vec()),
-            };
-            has_room = allowance.take(new.encode().len());
-            if has_room.is_ok() {
-                context.create(&slices.lister, &new).await?;
-            }
+        // The garbage collector would delete a new one again.
+        if index.is_none() && (service.is_deleting() || created.is_err()) {
             continue;
+        }
+        let update = |slice: &mut EndpointSlice| {
+            (slice.endpoints, slice.ports) = (Some(endpoints.clone()), Some(ports.to_vec()));
+            slice.metadata.labels.clone_from(&metadata.labels);
+            Ok(())
         };
-        kept.insert(index);
-        let known = &existing[index];
-        if items(&known.endpoints) != endpoints || known.metadata.labels != metadata.labels {
-            let update = |slice: &mut EndpointSlice| {
-                (slice.endpoints, slice.metadata.labels) = (Some(endpoints.clone()), metadata.labels.clone());
-                Ok(())
-            };
-            context.modify(&slices.lister, known, update).await?;
+        let known = match index {
+            Some(index) => &existing[index],
+            None => {
+                let mut new = EndpointSlice {
+                    metadata: metadata.clone(),
+                    address_type: family.to_owned(),
+                    ..EndpointSlice::default()
+                };
+                created = update(&mut new).and_then(|()| allowance.take(new.encode().len()));
+                if created.is_err() {
+                    continue;
+                }
+                // One update in place of a creation and a deletion, of which only the second might succeed.
+                let Some(index) = surplus.pop() else {
+                    created = context.create(&slices.lister, &new).await.map(drop);
+                    continue;
+                };
+                &existing[index]
+            }
+        };
+        if index.is_none() || items(&known.endpoints) != endpoints || known.metadata.labels != metadata.labels
+        {
+            changed = changed.and(context.modify(&slices.lister, known, update).await.map(drop));
         }
     }
-    for (index, slice) in existing.iter().enumerate() {
-        if !kept.contains(&index) {
-            slices.delete(context, slice).await?;
-        }
+    for index in surplus {
+        changed = changed.and(slices.delete(context, &existing[index]).await);
     }
-    has_room
+    created.and(changed)
 }
 
 #[derive(Debug)]

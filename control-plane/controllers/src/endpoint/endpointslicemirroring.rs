@@ -117,13 +117,16 @@ impl Controller for MirroringController {
         };
         let slices =
             source.as_ref().map(|source| self.desired_slices(source)).transpose().inspect_err(report)?;
+        let (mut created, mut changed) = (Ok(()), Ok(()));
         for desired in slices.unwrap_or_default() {
             let matches = |slice: &EndpointSlice| {
                 slice.address_type == desired.address_type && items(&slice.ports) == items(&desired.ports)
             };
             let Some(index) = existing.iter().position(matches) else {
-                allowance.take(desired.encode().len()).inspect_err(report)?;
-                context.create(&self.slices.lister, &desired).await?;
+                created = created.and_then(|()| allowance.take(desired.encode().len()).inspect_err(report));
+                if created.is_ok() {
+                    created = context.create(&self.slices.lister, &desired).await.map(drop);
+                }
                 continue;
             };
             let update = |slice: &mut EndpointSlice| {
@@ -132,11 +135,15 @@ impl Controller for MirroringController {
                 slice.metadata.annotations.clone_from(&desired.metadata.annotations);
                 Ok(())
             };
-            context.modify(&self.slices.lister, &existing.swap_remove(index), update).await?;
+            changed = changed.and(
+                context.modify(&self.slices.lister, &existing.swap_remove(index), update).await.map(drop),
+            );
         }
+        // The old slices serve until their replacements exist.
+        created?;
         for slice in &existing {
-            self.slices.delete(context, slice).await?;
+            changed = changed.and(self.slices.delete(context, slice).await);
         }
-        Ok(None)
+        changed.map(|()| None)
     }
 }

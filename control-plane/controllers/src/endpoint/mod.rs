@@ -20,8 +20,9 @@ use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{Endpoints, Node, Pod, Service};
 use skiff_kube::labels::Selector;
-use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
+use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent};
 
+use self::backends::Backend;
 use self::endpointslice::ManagedSlices;
 use self::endpointslicemirroring::MirroringController;
 use crate::manager::ControllerContext;
@@ -141,6 +142,13 @@ impl EndpointSliceController {
             .collect()
     }
 
+    /// The Services of the pods of a node that comes or goes.
+    fn on_node_added_or_deleted(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
+        let Some(node) = event.old.as_ref().xor(event.new.as_ref()) else { return Vec::new() };
+        let pods = self.pods.on_node(node.name()).into_iter();
+        pods.flat_map(|pod| self.on_pod_event(&WatchEvent::added(pod, event.revision))).collect()
+    }
+
     fn on_node_event(&self, event: &WatchEvent<Node>) -> Vec<ObjectKey> {
         let services: Vec<ObjectKey> = self.topology_aware.lock().keys().cloned().collect();
         let matters = !services.is_empty()
@@ -165,6 +173,48 @@ impl EndpointSliceController {
         }
     }
 
+    fn has_node(&self, backend: &Backend) -> bool {
+        backend.node_name.as_ref().is_none_or(|node| self.nodes.get(&ObjectKey::new("", node)).is_some())
+    }
+
+    /// Writes the slices of one IP family, and for the primary one the Endpoints too.
+    async fn reconcile_family(
+        &self,
+        context: &ReconcileContext,
+        service: &Service,
+        pods: &[Cached<Pod>],
+        family: &str,
+        is_primary: bool,
+    ) -> Result<(), Error> {
+        let report = |error: &Error| {
+            if error.is_forbidden() && !error.is_namespace_terminating() {
+                let message =
+                    format!("Error updating Endpoint Slices for Service {}: {error}", service.key());
+                context.warning(service, "FailedToUpdateEndpointSlices", message);
+            }
+        };
+        let mut backends = backends::of(service, pods, family).inspect_err(report)?;
+        backends.retain(|backend| publishes_not_ready(service) || self.has_node(backend));
+        if topology::is_enabled(service) {
+            let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
+            context.report_scan(nodes.len());
+            let hinted = topology::assign(&mut backends, &nodes, |node| self.zone(node));
+            if is_primary {
+                self.report_hints(context, service, hinted);
+            }
+        }
+        let backends = self.with_dns_nodes(service, family, backends);
+        context.report_scan(pods.len().max(backends.len()));
+        let zones = |node: &str| self.zone(node);
+        let result = endpointslice::reconcile(context, &self.slices, service, family, &backends, &zones)
+            .await
+            .inspect_err(report);
+        match is_primary {
+            true => result.and(endpoints::reconcile(context, &self.endpoints, service, &backends).await),
+            false => result,
+        }
+    }
+
     fn zone(&self, node: &str) -> Option<String> {
         self.nodes.get(&ObjectKey::new("", node))?.label(LABEL_ZONE).map(str::to_owned)
     }
@@ -178,6 +228,8 @@ impl Controller for EndpointSliceController {
 
     fn watches(&self) -> Vec<Watch<'_>> {
         vec![
+            // First, so that the initial nodes are matched against no selector.
+            self.nodes.watch(|event| self.on_node_added_or_deleted(event)),
             self.services.watch(|event| self.on_service_event(event)),
             self.pods.watch(|event| self.on_pod_event(event)),
             self.nodes.watch(|event| self.on_node_event(event)),
@@ -204,40 +256,16 @@ impl Controller for EndpointSliceController {
         let pods = self.pods.select(service.namespace(), &selector);
         let families = service.spec.as_ref().and_then(|spec| non_empty(spec.ip_families.clone()?));
         let families = families.unwrap_or_else(|| vec!["IPv4".to_owned()]);
+        let mut result = Ok(());
         for slice in self.slices.of_service(key)? {
             if !families.contains(&slice.address_type) {
-                self.slices.delete(context, &slice).await?;
+                result = result.and(self.slices.delete(context, &slice).await);
             }
         }
-        let report = |error: &Error| {
-            if error.is_forbidden() && !error.is_namespace_terminating() {
-                let message = format!("Error updating Endpoint Slices for Service {key}: {error}");
-                context.warning(&service, "FailedToUpdateEndpointSlices", message);
-            }
-        };
         for (index, family) in families.iter().enumerate() {
-            let mut backends = backends::of(&service, &pods, family).inspect_err(report)?;
-            if topology::is_enabled(&service) {
-                let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
-                context.report_scan(nodes.len());
-                let hinted = topology::assign(&mut backends, &nodes, |node| self.zone(node));
-                if index == 0 {
-                    self.report_hints(context, &service, hinted);
-                }
-            }
-            let backends = self.with_dns_nodes(&service, family, backends);
-            context.report_scan(pods.len().max(backends.len()));
-            endpointslice::reconcile(context, &self.slices, &service, family, &backends, &|node| {
-                self.zone(node)
-            })
-            .await
-            .inspect_err(report)?;
-            // Endpoints hold only the primary IP family.
-            if index == 0 {
-                endpoints::reconcile(context, &self.endpoints, &service, &backends).await?;
-            }
+            result = result.and(self.reconcile_family(context, &service, &pods, family, index == 0).await);
         }
-        Ok(None)
+        result.map(|()| None)
     }
 }
 

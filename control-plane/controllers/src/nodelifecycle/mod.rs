@@ -1,5 +1,6 @@
 //! Monitors node heartbeats: a node without one becomes Unknown, nodes are tainted by their conditions, and the
-//! pods of a node that is not ready are marked so and eventually evicted.
+//! pods of a node that is not ready are eventually evicted. Pods have queues of their own, so that one whose
+//! writes fail holds up neither another pod nor its node.
 //!
 //! The age of a heartbeat is measured on this server's clock, not the node's.
 //!
@@ -8,11 +9,11 @@
 mod config;
 mod health;
 mod local;
+mod readiness;
 mod tainteviction;
 mod taints;
 mod zone;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,24 +22,19 @@ use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use skiff_kube::api::coordination::v1::Lease;
-use skiff_kube::clock::JumpDetector;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
-use skiff_kube::core::{Node, NodeCondition, Pod, Taint};
-use skiff_kube::scheduling::taints::NO_EXECUTE;
-use skiff_kube::{Cached, Error, Lister, Loopback, Object, ObjectKey, WatchEvent, conditions, now_seconds};
+use skiff_kube::core::{Node, NodeCondition};
+use skiff_kube::{Cached, Error, Lister, Loopback, Object, ObjectKey, WatchEvent, conditions};
 use tokio::time::Instant;
 
 pub use self::config::NodeLifecycleConfig;
 use self::health::NodeHealthMap;
 pub use self::local::LocalHeartbeats;
-use self::tainteviction::{Eviction, TimedTaint, evict_if_due};
 use self::zone::{EvictionLimiter, ZoneStates};
 use crate::manager::ControllerContext;
 
 /// The longest time until a node that was denied its NoExecute taint is considered again.
 const ZONE_RECHECK: Duration = Duration::from_secs(5);
-/// The longest requeue for a pending eviction; `tolerationSeconds` may exceed what a clock can hold.
-const MAX_EVICTION_DELAY: Duration = Duration::from_secs(24 * 3600);
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
@@ -50,14 +46,12 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         client: context.client.clone(),
         nodes: context.lister()?,
         leases: context.lister()?,
-        pods: context.lister()?,
         health,
-        evicting: Mutex::default(),
         zones: Mutex::default(),
         limiter: Mutex::default(),
-        clock: Mutex::default(),
     });
-    Ok(())
+    readiness::start(context)?;
+    tainteviction::start(context)
 }
 
 struct NodeLifecycleController {
@@ -65,14 +59,9 @@ struct NodeLifecycleController {
     client: Arc<dyn Loopback>,
     nodes: Lister<Node>,
     leases: Lister<Lease>,
-    pods: Lister<Pod>,
     health: Arc<Mutex<NodeHealthMap>>,
-    /// The nodes that are not ready or have a NoExecute taint: events of their pods requeue them. With each,
-    /// the Unix times at which its NoExecute taints were first observed, by their keys.
-    evicting: Mutex<HashMap<String, HashMap<String, i64>>>,
     zones: Mutex<ZoneStates>,
     limiter: Mutex<EvictionLimiter>,
-    clock: Mutex<JumpDetector>,
 }
 
 /// False for a node without a Ready condition, whose grace period has not ended yet.
@@ -165,13 +154,6 @@ impl NodeLifecycleController {
         Ok(is_expired())
     }
 
-    fn on_pod_event(&self, event: &WatchEvent<Pod>) -> Vec<ObjectKey> {
-        let evicting = self.evicting.lock();
-        let node =
-            event.objects().map(|pod| self.pods.node_name(pod)).find(|node| evicting.contains_key(*node));
-        node.map(|node| ObjectKey::new("", node)).into_iter().collect()
-    }
-
     /// Sets the conditions that the kubelet reports to Unknown, also in `node`, if its heartbeats have stopped.
     async fn mark_unknown_if_expired(
         &self,
@@ -216,70 +198,6 @@ impl NodeLifecycleController {
         };
         self.limiter.lock().delay(zone, interval, Instant::now()).map(|delay| delay.min(ZONE_RECHECK))
     }
-
-    /// A node's NoExecute taints. None counts from before it was first observed: while no server ran, the node could
-    /// not have reported that it is ready again.
-    fn observe_no_execute_taints<'a>(&self, node: &'a Node) -> Vec<TimedTaint<'a>> {
-        let mut evicting = self.evicting.lock();
-        // A clock that is set forward must not use up the pods' tolerations.
-        if self.clock.lock().has_jumped() {
-            evicting.values_mut().for_each(HashMap::clear);
-        }
-        let observed = evicting.remove(node.name()).unwrap_or_default();
-        let timed = |taint: &'a Taint| {
-            let added = taint.time_added.as_ref().map(|time| time.0.as_second());
-            (taint, observed.get(&taint.key).copied().unwrap_or_else(now_seconds).max(added.unwrap_or(0)))
-        };
-        let taints: Vec<_> =
-            taints::of(node).iter().filter(|taint| taint.effect == NO_EXECUTE).map(timed).collect();
-        if !taints.is_empty() || is_not_ready(node) {
-            let observed = taints.iter().map(|(taint, since)| (taint.key.clone(), *since)).collect();
-            evicting.insert(node.name().to_owned(), observed);
-        }
-        taints
-    }
-
-    /// Evicts a node's pods, and marks the others not ready if the node is not; returns when the next is due.
-    async fn reconcile_pods(&self, context: &ReconcileContext, node: &Node) -> ReconcileResult {
-        let no_execute = self.observe_no_execute_taints(node);
-        if no_execute.is_empty() && !is_not_ready(node) {
-            return Ok(None);
-        }
-        let mut delays = Vec::new();
-        for cached in self.pods.on_node(node.name()) {
-            if cached.is_deleting() {
-                continue;
-            }
-            let pod = match cached.decode() {
-                Ok(pod) => pod,
-                Err(error) => {
-                    tracing::warn!(pod = %cached.key(), %error, "failed to decode pod; not evicting it");
-                    continue;
-                }
-            };
-            match evict_if_due(context, &self.pods, &pod, &no_execute).await? {
-                Eviction::Deleted => continue,
-                Eviction::Pending(seconds) => {
-                    delays.push(Duration::from_secs(seconds).min(MAX_EVICTION_DELAY))
-                }
-                Eviction::Never => {}
-            }
-            if is_not_ready(node) && !self.pods.is_terminal(&cached) {
-                self.mark_pod_not_ready(context, &pod).await?;
-            }
-        }
-        Ok(delays.into_iter().min())
-    }
-
-    /// Upstream: `MarkPodsNotReady`.
-    async fn mark_pod_not_ready(&self, context: &ReconcileContext, pod: &Pod) -> Result<(), Error> {
-        let ready = pod.status.as_ref().filter(|status| conditions::is_true(&status.conditions, "Ready"));
-        let Some(mut status) = ready.cloned() else { return Ok(()) };
-        conditions::set(&mut status.conditions, "Ready", "False", "NodeNotReady", "");
-        context.update_status(&self.pods, pod, status).await?;
-        context.warning(pod, "NodeNotReady", "Node is not ready");
-        Ok(())
-    }
 }
 
 #[async_trait]
@@ -294,7 +212,6 @@ impl Controller for NodeLifecycleController {
         vec![
             self.nodes.watch(|event| self.on_node_event(event)),
             self.leases.watch(|event| self.on_lease_event(event)),
-            self.pods.watch(|event| self.on_pod_event(event)),
         ]
     }
 
@@ -305,7 +222,6 @@ impl Controller for NodeLifecycleController {
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(mut node) = self.nodes.get_decoded(key)? else {
             self.health.lock().remove(&key.name);
-            self.evicting.lock().remove(&key.name);
             return Ok(None);
         };
         self.mark_unknown_if_expired(context, &mut node).await?;
@@ -315,8 +231,7 @@ impl Controller for NodeLifecycleController {
             taints::apply(node, &desired);
             Ok(())
         };
-        let node = context.modify(&self.nodes, &node, update_taints).await?;
-        let next_eviction = self.reconcile_pods(context, &node).await?;
-        Ok([next_eviction, eviction_delay].into_iter().flatten().min())
+        context.modify(&self.nodes, &node, update_taints).await?;
+        Ok(eviction_delay)
     }
 }

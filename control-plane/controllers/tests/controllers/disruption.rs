@@ -27,6 +27,11 @@ async fn pods_leave_a_node_that_is_not_ready_when_their_patience_ends() {
     };
     cluster.client.edit(&target, lost).await.unwrap();
     cluster.until_gone(("", "pods", "hasty")).await;
+    let patient = cluster.client.get(&cluster.target(("", "pods", "patient"))).await.unwrap();
+    assert_eq!(condition(&patient, "Ready")["status"], "True", "its kubelet still reports it");
+    cluster
+        .edit_status(("", "nodes", "n1"), |status| status["conditions"][0]["status"] = json!("Unknown"))
+        .await;
     let stays = cluster
         .until(("", "pods", "patient"), |pod| {
             pod["status"]["conditions"].to_string().contains("NodeNotReady")
@@ -157,15 +162,20 @@ async fn is_evicting_after_a_start(ready: &[&'static str], taints: Value) -> boo
     cluster.edit(("", "nodes", "n1"), move |node| node["spec"]["taints"] = taints.clone()).await;
     cluster.manage("a");
     cluster.until_event("bound", "NodeNotReady").await;
-    let node = cluster.client.get(&cluster.target(("", "nodes", "n1"))).await.unwrap();
+    let node = cluster
+        .until(("", "nodes", "n1"), |node| node["spec"]["taints"].to_string().contains("NoSchedule"))
+        .await;
+    assert!(
+        condition(&cluster.client.get(&cluster.target(place)).await.unwrap(), "DisruptionTarget").is_null()
+    );
     node["spec"]["taints"].to_string().contains("NoExecute")
 }
 
 #[tokio::test]
 async fn no_pod_is_evicted_for_the_servers_downtime_or_when_most_nodes_are_lost() {
     let old =
-        json!([{ "key": "node.kubernetes.io/not-ready", "effect": "NoExecute", "timeAdded": LONG_AGO }]);
-    assert!(is_evicting_after_a_start(&["False", "True"], old.clone()).await);
-    assert!(!is_evicting_after_a_start(&["False", "False"], old).await);
-    assert!(!is_evicting_after_a_start(&["False", "False", "False", "True"], json!([])).await);
+        json!([{ "key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "timeAdded": LONG_AGO }]);
+    assert!(is_evicting_after_a_start(&["Unknown", "True"], old.clone()).await);
+    assert!(!is_evicting_after_a_start(&["Unknown", "False"], old).await);
+    assert!(!is_evicting_after_a_start(&["Unknown", "False", "False", "True"], json!([])).await);
 }
