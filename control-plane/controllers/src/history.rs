@@ -8,12 +8,12 @@ use skiff_kube::api::apps::v1::{ControllerRevision, DaemonSet, StatefulSet};
 use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::PodTemplateSpec;
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::ownership::controller_ref;
+use skiff_kube::ownership::{controller_of, controller_ref};
 use skiff_kube::{Cached, Error, Lister, Object};
 
 use crate::util::controller_ref::ControllerRefManager;
 use crate::util::hash::hash_revision;
-use crate::util::template::defaulted;
+use crate::util::template::{comparable, defaulted};
 
 /// The label that names the revision of a pod.
 pub(crate) const CONTROLLER_REVISION_HASH: &str = "controller-revision-hash";
@@ -75,11 +75,10 @@ fn revision_data(template: &Value) -> Value {
     json!({ "spec": { "template": template } })
 }
 
-/// Whether a revision has this data, or would have it with the defaults that were added since it was created.
+/// Whether a revision has this data, but for the spelling of quantities and the defaults added since its creation.
 fn has_data(revision: &ControllerRevision, wanted: &Value) -> bool {
-    data(revision) == wanted
-        || TemplatePatch::<Value>::deserialize(data(revision))
-            .is_ok_and(|patch| revision_data(&patch.spec.template) == *wanted)
+    let template = |data: &Value| data.pointer("/spec/template").map(comparable);
+    data(revision) == wanted || template(data(revision)) == template(wanted)
 }
 
 fn data(revision: &ControllerRevision) -> &Value {
@@ -99,9 +98,9 @@ pub(crate) fn revision_template(revision: &ControllerRevision) -> Result<PodTemp
     }
 }
 
-/// How many old revisions a `revisionHistoryLimit` keeps.
+/// How many old revisions a `revisionHistoryLimit` keeps; a negative one keeps all.
 pub(crate) fn history_limit(limit: Option<i32>) -> usize {
-    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(DEFAULT_HISTORY_LIMIT)
+    limit.map_or(DEFAULT_HISTORY_LIMIT, |limit| limit.try_into().unwrap_or(usize::MAX))
 }
 
 /// Whether an object has an ownerReference to `owner`.
@@ -163,10 +162,12 @@ impl History {
     ) -> Result<(), Error> {
         let unused: Vec<&ControllerRevision> =
             self.old.iter().filter(|revision| !is_live(revision)).collect();
+        let mut result = Ok(());
         for revision in &unused[..unused.len().saturating_sub(history_limit(limit))] {
-            context.delete(revisions, &revision.key(), &delete_options(revision.uid())).await?;
+            result =
+                result.and(context.delete(revisions, &revision.key(), &delete_options(revision.uid())).await);
         }
-        Ok(())
+        result
     }
 }
 
@@ -201,7 +202,9 @@ async fn create<O: Revisioned>(
         }
         // Either the cache is stale or the hash collides.
         let existing = context.get_live(revisions, &revision.key()).await?;
-        if is_owned_by(&existing, owner) && has_data(&existing, wanted) {
+        // An orphan will do: under another name, the pods that were orphaned with it would all be replaced.
+        let is_usable = controller_of(existing.meta()).is_none() || is_owned_by(&existing, owner);
+        if is_usable && has_data(&existing, wanted) {
             return Ok(existing);
         }
         *collision_count = collision_count.saturating_add(1);

@@ -7,6 +7,8 @@ mod placement;
 mod state;
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -33,6 +35,8 @@ use crate::util::pod_control::{PodControl, pod_from_template};
 
 /// Pods that one reconcile creates or deletes.
 const BURST_REPLICAS: usize = 250;
+/// Failed creations after which one reconcile still tries other nodes.
+const TOLERATED_FAILURES: usize = 3;
 /// The annotation in which the API server counts a DaemonSet's templates.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 /// The label with its value at a pod's creation.
@@ -45,6 +49,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         nodes: context.lister()?,
         revisions: context.lister()?,
         failed_pods_backoff: Mutex::default(),
+        syncs: AtomicU64::new(0),
     });
     Ok(())
 }
@@ -54,8 +59,10 @@ struct DaemonSetController {
     pods: Lister<Pod>,
     nodes: Lister<Node>,
     revisions: Lister<ControllerRevision>,
-    /// By the DaemonSet's UID and the node's name.
-    failed_pods_backoff: Mutex<Backoff<(String, String)>>,
+    /// By the DaemonSet's UID and generation, and the node's name: a corrected template does not wait.
+    failed_pods_backoff: Mutex<Backoff<(String, Option<i64>, String)>>,
+    /// The plans carried out so far, which seeds the order of the nodes.
+    syncs: AtomicU64,
 }
 
 #[async_trait]
@@ -152,7 +159,7 @@ impl DaemonSetController {
     fn delay_failed_pods(&self, set: &DaemonSet, plan: &mut Plan<'_>, now: i64) -> Option<Duration> {
         let (mut backoff, mut delays) = (self.failed_pods_backoff.lock(), Vec::new());
         plan.delete.retain(|pod| {
-            let key = || (set.uid().to_owned(), pod.node_name().to_owned());
+            let key = || (set.uid().to_owned(), set.metadata.generation, pod.node_name().to_owned());
             let delay = if pod.is_terminal() { backoff.retry(key(), now).err() } else { None };
             delays.extend(delay);
             delay.is_none()
@@ -169,6 +176,10 @@ impl DaemonSetController {
         mut plan: Plan<'_>,
     ) -> Result<(), Error> {
         plan.delete.truncate(BURST_REPLICAS);
+        // In a fixed order, nodes whose pods are refused would always come before the same others.
+        let round = self.syncs.fetch_add(1, Ordering::Relaxed);
+        plan.create
+            .sort_by_cached_key(|node| BuildHasherDefault::<DefaultHasher>::new().hash_one((round, node)));
         plan.create.truncate(BURST_REPLICAS);
         for pod in plan.delete.iter().filter(|pod| pod.is_terminal()) {
             let place = format!("daemon pod {} on node {}", pod.key(), pod.node_name());
@@ -185,14 +196,14 @@ impl DaemonSetController {
                 ),
             }
         }
-        let control = PodControl::new(context, &self.pods, set);
-        control.delete(&plan.delete).await?;
+        let control = PodControl::new(context, &self.pods, set).tolerating(TOLERATED_FAILURES);
         let pod_for_node = |index: usize| {
             let mut pod = pod.clone();
             set_target_node(pod.spec.get_or_insert_default(), plan.create[index]);
             pod
         };
-        control.create(plan.create.len(), &pod_for_node).await
+        let created = control.create(plan.create.len(), &pod_for_node).await;
+        created.and(control.delete(&plan.delete).await)
     }
 }
 

@@ -89,26 +89,27 @@ impl Controller for DeploymentController {
         let mut sets = ReplicaSets::new(template, &manager.claim(&self.sets).await?)?;
         let (strategy, paused) = (Strategy::of(spec), spec.paused == Some(true));
         let rollout = Rollout { controller: self, context, deployment, spec, template, strategy };
-        let new = if deployment.is_deleting() {
+        let mut new = None;
+        let mut result = if deployment.is_deleting() {
             // The garbage collector deletes its ReplicaSets; only the status is updated.
-            None
+            Ok(())
         } else if paused || sets.all().any(|set| is_scaling_event(set, &strategy)) {
             rollout.sync_revision(&mut sets).await?;
-            rollout.scale(&sets).await?;
-            if paused {
-                rollout.clean_up(&sets).await?;
-            }
-            None
-        } else if strategy.rolling {
-            Some(rollout.rolling_update(&mut sets).await?)
+            rollout.scale(&sets).await
+        } else if !strategy.rolling && rollout.old_pods_running(&sets) {
+            rollout.scale_old_to_zero(&sets).await
         } else {
-            rollout.recreate(&mut sets).await?
+            new = Some(rollout.sync_new_replica_set(&mut sets).await?);
+            rollout.advance(&sets).await
         };
         let (status, deadline) = status::calculate(deployment, &sets, &strategy, new.as_ref());
-        if !paused && status::is_complete(&status, &strategy) {
-            rollout.clean_up(&sets).await?;
+        // Not while it is deleted: its ReplicaSets may be meant to stay as orphans.
+        if result.is_ok() && !deployment.is_deleting() && (paused || status::is_complete(&status, &strategy))
+        {
+            result = rollout.clean_up(&sets).await;
         }
         context.update_status(&self.deployments, deployment, status).await?;
+        result?;
         Ok(deadline.map(|seconds| Duration::from_secs(seconds.unsigned_abs() + 1)))
     }
 }

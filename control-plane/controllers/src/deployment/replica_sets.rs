@@ -10,6 +10,7 @@ use skiff_kube::{Cached, Error, Object};
 
 use super::rolling::{Size, Strategy};
 use super::template::StoredTemplate;
+use crate::util::bug::Bug;
 
 /// Numbers the templates that a Deployment has had.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
@@ -68,11 +69,17 @@ fn status_count(set: &ReplicaSet, field: fn(&ReplicaSetStatus) -> Option<i32>) -
 }
 
 pub(super) fn size(set: &ReplicaSet) -> Size {
-    Size {
+    let size = Size {
         replicas: replicas(set),
-        available: available_replicas(set),
+        // The status still counts the pods that a scale-down is about to delete.
+        available: available_replicas(set).min(replicas(set)),
+        stale: !is_observed(set),
         max_replicas: int_annotation(set, MAX_REPLICAS),
+    };
+    if Bug::RolloutTrustsStaleStatus.is_planted(set) {
+        return Size { available: available_replicas(set), stale: false, ..size };
     }
+    size
 }
 
 pub(super) fn revision(set: &ReplicaSet) -> i64 {
@@ -85,12 +92,14 @@ pub(super) fn is_scaling_event(set: &ReplicaSet, strategy: &Strategy) -> bool {
         && int_annotation(set, DESIRED_REPLICAS).is_some_and(|desired| desired != strategy.replicas)
 }
 
-/// Whether it is scaled to zero, and its controller has observed that.
-pub(super) fn is_cleanable(set: &ReplicaSet) -> bool {
+fn is_observed(set: &ReplicaSet) -> bool {
     let observed = set.status.as_ref().and_then(|status| status.observed_generation);
-    replicas(set) == 0
-        && actual_replicas(set) == 0
-        && observed.unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
+    observed.unwrap_or(0) >= set.metadata.generation.unwrap_or(0)
+}
+
+/// Whether it is scaled to zero, and its controller has observed that, so that it creates no more pods.
+pub(super) fn is_scaled_to_zero(set: &ReplicaSet) -> bool {
+    replicas(set) == 0 && actual_replicas(set) == 0 && is_observed(set)
 }
 
 /// All ReplicaSets of a Deployment.

@@ -50,8 +50,10 @@ impl Strategy {
 pub(super) struct Size {
     /// `spec.replicas`.
     pub(super) replicas: i64,
-    /// `status.availableReplicas`.
+    /// `status.availableReplicas`, up to `replicas`.
     pub(super) available: i64,
+    /// Whether the status is that of an earlier spec.
+    pub(super) stale: bool,
     /// Its `max-replicas` annotation: what the Deployment allowed when it was last scaled.
     pub(super) max_replicas: Option<i64>,
 }
@@ -68,7 +70,7 @@ pub(super) fn new_replicas(strategy: &Strategy, total: i64, current: i64) -> i64
     if room <= 0 { current } else { current + room.min(strategy.replicas - current) }
 }
 
-/// The next step of a rolling update, if any. Index 0 is the new ReplicaSet; `old` follows, the oldest first.
+/// The next step of a rollout, if any. Index 0 is the new ReplicaSet; `old` follows, the oldest first.
 pub(super) fn step(strategy: &Strategy, new: &Size, old: &[Size]) -> Scaling {
     let total = new.replicas + old.iter().map(|set| set.replicas).sum::<i64>();
     let size = if new.replicas > strategy.replicas {
@@ -78,6 +80,10 @@ pub(super) fn step(strategy: &Strategy, new: &Size, old: &[Size]) -> Scaling {
     };
     if size != new.replicas {
         return vec![(0, size)];
+    }
+    // One that was scaled down and up again may have deleted the pods that its status counts.
+    if old.iter().chain([new]).any(|set| set.stale && set.available > 0) {
+        return Vec::new();
     }
     let min_available = strategy.min_available();
     let missing = new.replicas - new.available;
@@ -115,7 +121,7 @@ pub(super) fn scale_proportionally(strategy: &Strategy, sets: &[Size]) -> Scalin
     let mut sizes: Vec<i64> = sets.iter().map(|set| set.replicas).collect();
     let mut left = change;
     for &index in &order {
-        let part = proportion(strategy, &sets[index], left);
+        let part = proportion(strategy, &sets[index], total, left);
         (sizes[index], left) = (sizes[index] + part, left - part);
     }
     // The rounding remainder goes to the largest.
@@ -126,7 +132,7 @@ pub(super) fn scale_proportionally(strategy: &Strategy, sets: &[Size]) -> Scalin
 }
 
 /// A ReplicaSet's share of the change, of which `left` is not assigned yet. Upstream: `GetReplicaSetProportion`.
-fn proportion(strategy: &Strategy, set: &Size, left: i64) -> i64 {
+fn proportion(strategy: &Strategy, set: &Size, total: i64, left: i64) -> i64 {
     if set.replicas == 0 || left == 0 {
         return 0;
     }
@@ -134,10 +140,8 @@ fn proportion(strategy: &Strategy, set: &Size, left: i64) -> i64 {
         0 => -set.replicas,
         _ => {
             // Users can write any value to the annotation.
-            let before = set
-                .max_replicas
-                .filter(|max| (1..=i32::MAX.into()).contains(max))
-                .unwrap_or(strategy.max_replicas());
+            let before =
+                set.max_replicas.filter(|max| (1..=i32::MAX.into()).contains(max)).unwrap_or(total.max(1));
             let size = (set.replicas * strategy.max_replicas() + before / 2) / before;
             size - set.replicas
         }
@@ -165,7 +169,7 @@ mod tests {
     }
 
     fn size(replicas: i64, available: i64) -> Size {
-        Size { replicas, available, max_replicas: None }
+        Size { replicas, available, ..Size::default() }
     }
 
     /// In whatever order pods become available, a rollout completes within maxSurge and maxUnavailable.
@@ -214,11 +218,19 @@ mod tests {
     }
 
     #[test]
+    fn a_stale_status_is_no_reason_to_scale_down() {
+        let (strategy, old) = (strategy_of(4, "50%", "0%"), [size(2, 2)]);
+        assert_eq!(step(&strategy, &size(4, 4), &old), [(1, 0)]);
+        assert!(step(&strategy, &Size { stale: true, ..size(4, 4) }, &old).is_empty());
+    }
+
+    #[test]
     fn scaling_is_proportional() {
-        let with = |replicas, max| Size { replicas, available: replicas, max_replicas: Some(max) };
+        let with = |replicas, max| Size { max_replicas: Some(max), ..size(replicas, replicas) };
         // 10 with a surge of 3, of which 8 and 5; then 20, which allows 25.
         let strategy = strategy_of(20, "25%", "0");
         assert_eq!(scale_proportionally(&strategy, &[with(8, 13), with(5, 13)]), [(0, 15), (1, 10)]);
+        assert_eq!(scale_proportionally(&strategy, &[size(8, 8), size(5, 5)]), [(0, 15), (1, 10)]);
         let none = Strategy { replicas: 0, ..strategy };
         assert_eq!(scale_proportionally(&none, &[with(8, 13), with(5, 13)]), [(0, 0), (1, 0)]);
     }
@@ -228,7 +240,7 @@ mod tests {
         let max = i64::from(i32::MAX);
         let strategy = strategy_of(max, "100%", "0");
         for annotated in [1, max, i64::MAX] {
-            let set = Size { replicas: max, available: 0, max_replicas: Some(annotated) };
+            let set = Size { max_replicas: Some(annotated), ..size(max, 0) };
             let sizes = scale_proportionally(&strategy, &[set, set]);
             assert!(!sizes.is_empty() && sizes.iter().all(|(_, size)| (0..=max).contains(size)), "{sizes:?}");
         }

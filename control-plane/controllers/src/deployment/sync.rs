@@ -10,8 +10,8 @@ use skiff_kube::ownership::controller_ref;
 use skiff_kube::{Error, Object, ObjectKey};
 
 use super::replica_sets::{
-    REVISION, ReplicaSets, actual_replicas, available_replicas, is_cleanable, is_scaling_event, replicas,
-    revision, set_new_replica_set_annotations, set_replicas_annotations, size,
+    REVISION, ReplicaSets, available_replicas, is_scaled_to_zero, is_scaling_event, replicas, revision,
+    set_new_replica_set_annotations, set_replicas_annotations, size,
 };
 use super::rolling::{self, Size, Strategy};
 use super::status::{CREATE_ERROR, NewReplicaSet, with_create_error};
@@ -50,36 +50,25 @@ pub(super) struct Rollout<'a> {
 }
 
 impl Rollout<'_> {
-    /// Takes the next step of the RollingUpdate strategy.
-    pub(super) async fn rolling_update(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
-        let new = self.sync_new_replica_set(sets).await?;
+    /// Takes the next step of a rollout, once the new ReplicaSet exists.
+    pub(super) async fn advance(&self, sets: &ReplicaSets) -> Result<(), Error> {
+        let Some(new) = &sets.new else { return Ok(()) };
         let all: Vec<&ReplicaSet> = sets.all().collect();
-        let sizes: Vec<Size> = sets.all().map(size).collect();
-        for (index, replicas) in rolling::step(&self.strategy, &sizes[0], &sizes[1..]) {
-            self.scale_replica_set(all[index], replicas).await?;
-        }
-        Ok(new)
+        let old: Vec<Size> = sets.old.iter().map(size).collect();
+        let step = rolling::step(&self.strategy, &size(new), &old);
+        self.scale_each(step.into_iter().map(|(index, replicas)| (all[index], replicas)).collect()).await
     }
 
-    /// Takes the next step of the Recreate strategy; `None` while old pods are running.
-    pub(super) async fn recreate(&self, sets: &mut ReplicaSets) -> Result<Option<NewReplicaSet>, Error> {
-        let (pods, mut old_pods_running) = (&self.controller.pods, false);
-        for set in &sets.old {
-            if replicas(set) > 0 {
-                self.scale_replica_set(set, 0).await?;
-                old_pods_running = true;
-            }
-            old_pods_running |= actual_replicas(set) != 0
-                || !pods.controlled_by(set.uid()).iter().all(|pod| pods.is_terminal(pod));
-        }
-        if old_pods_running {
-            return Ok(None);
-        }
-        let new = self.sync_new_replica_set(sets).await?;
-        if let Some(set) = sets.new.as_ref().filter(|set| replicas(set) != self.strategy.replicas) {
-            self.scale_replica_set(set, self.strategy.replicas).await?;
-        }
-        Ok(Some(new))
+    /// Whether an old ReplicaSet has pods that run, or may still create some. The Recreate strategy waits for them.
+    pub(super) fn old_pods_running(&self, sets: &ReplicaSets) -> bool {
+        let pods = &self.controller.pods;
+        !sets.old.iter().all(|set| {
+            is_scaled_to_zero(set) && pods.controlled_by(set.uid()).iter().all(|pod| pods.is_terminal(pod))
+        })
+    }
+
+    pub(super) async fn scale_old_to_zero(&self, sets: &ReplicaSets) -> Result<(), Error> {
+        self.scale_each(sets.old.iter().filter(|set| replicas(set) > 0).map(|set| (set, 0)).collect()).await
     }
 
     /// Applies the Deployment's replicas without advancing the rollout: after a scaling event, or while paused.
@@ -102,12 +91,7 @@ impl Rollout<'_> {
                 && !is_scaling_event(set, strategy)
         };
         if sets.new.as_ref().is_some_and(is_saturated) {
-            for old in &sets.old {
-                if is_active(&old) {
-                    self.scale_replica_set(old, 0).await?;
-                }
-            }
-            return Ok(());
+            return self.scale_old_to_zero(sets).await;
         }
         let mut sizes: Vec<Size> = active.iter().copied().map(size).collect();
         if strategy.rolling {
@@ -116,10 +100,7 @@ impl Rollout<'_> {
             }
         }
         // Those that keep their size still need their annotations updated.
-        for (set, size) in active.into_iter().zip(sizes) {
-            self.scale_replica_set(set, size.replicas).await?;
-        }
-        Ok(())
+        self.scale_each(active.into_iter().zip(sizes).map(|(set, size)| (set, size.replicas)).collect()).await
     }
 
     /// Deletes the oldest empty ReplicaSets above `revisionHistoryLimit`.
@@ -127,20 +108,36 @@ impl Rollout<'_> {
         let mut old: Vec<&ReplicaSet> = sets.old.iter().filter(|set| !set.is_deleting()).collect();
         old.sort_by_key(|set| revision(set));
         old.truncate(old.len().saturating_sub(history_limit(self.spec.revision_history_limit)));
-        for set in old.into_iter().filter(|set| is_cleanable(set)) {
-            self.context.delete(&self.controller.sets, &set.key(), &delete_options(set.uid())).await?;
+        old.retain(|set| is_scaled_to_zero(set));
+        let mut result = Ok(());
+        for set in old {
+            let options = delete_options(set.uid());
+            result = result.and(self.context.delete(&self.controller.sets, &set.key(), &options).await);
         }
-        Ok(())
+        result
+    }
+
+    async fn scale_each(&self, sizes: Vec<(&ReplicaSet, i64)>) -> Result<(), Error> {
+        let mut result = Ok(());
+        for (set, replicas) in sizes {
+            result = result.and(self.scale_replica_set(set, replicas).await);
+        }
+        result
     }
 
     async fn scale_replica_set(&self, set: &ReplicaSet, to: i64) -> Result<(), Error> {
+        let from = replicas(set);
         let change = |set: &mut ReplicaSet| {
+            // `to` was computed from that size.
+            if replicas(set) != from {
+                return Err(Error::conflict(format!("ReplicaSet {} has been scaled", set.key())));
+            }
             set.spec.get_or_insert_default().replicas = Some(saturate(to));
             set_replicas_annotations(&mut set.metadata, &self.strategy);
             Ok(())
         };
         self.context.modify(&self.controller.sets, set, change).await?;
-        self.record_scaling(set.name(), replicas(set), to);
+        self.record_scaling(set.name(), from, to);
         Ok(())
     }
 
@@ -153,7 +150,7 @@ impl Rollout<'_> {
     }
 
     /// Ensures that `sets.new` exists, and that it and the Deployment have the newest revision.
-    async fn sync_new_replica_set(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
+    pub(super) async fn sync_new_replica_set(&self, sets: &mut ReplicaSets) -> Result<NewReplicaSet, Error> {
         let outcome = match &sets.new {
             Some(set) => NewReplicaSet::Found(set.name().to_owned()),
             None => {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use skiff_kube::Error;
 
 use crate::util::hash::compute_hash;
-use crate::util::template::defaulted;
+use crate::util::template::comparable;
 
 /// The label that keeps the pods of a Deployment's ReplicaSets apart.
 pub(super) const POD_TEMPLATE_HASH: &str = "pod-template-hash";
@@ -54,12 +54,12 @@ impl StoredTemplate {
         &mut self.metadata.get_or_insert_default().labels
     }
 
-    /// Whether two templates are equal but for the label [`POD_TEMPLATE_HASH`], and for defaults that one lacks
-    /// because an earlier release stored it.
+    /// Whether two templates are equal but for the label [`POD_TEMPLATE_HASH`], for the spelling of quantities, and
+    /// for defaults that one lacks because an earlier release stored it.
     pub(super) fn is_equivalent(&self, other: &StoredTemplate) -> Result<bool, Error> {
-        let defaulted =
-            |template| serde_json::from_value::<Self>(defaulted(&serde_json::to_value(template)?));
-        Ok(self.equal_ignore_hash(other) || defaulted(self)?.equal_ignore_hash(&defaulted(other)?))
+        let comparable =
+            |template| serde_json::from_value::<Self>(comparable(&serde_json::to_value(template)?));
+        Ok(self.equal_ignore_hash(other) || comparable(self)?.equal_ignore_hash(&comparable(other)?))
     }
 
     /// Whether two templates are equal but for the label [`POD_TEMPLATE_HASH`].

@@ -11,6 +11,17 @@ use skiff_kube::{Cached, Error, Object, ObjectKey};
 use super::pod_control::StatefulPodControl;
 use crate::util::pod::PodSummary;
 
+/// What a scale-down means for a pod.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// It is one of the replicas.
+    Stays,
+    /// It is condemned, but the scale-down waits for a replica that stays: it may have the only good data.
+    Held,
+    /// It is condemned, and the scale-down is under way.
+    ScaledDown,
+}
+
 fn owner_references(claim: &Cached<PersistentVolumeClaim>) -> Result<Vec<OwnerReference>, Error> {
     Ok(claim.project::<PartialObjectMetadata>()?.metadata.owner_references.unwrap_or_default())
 }
@@ -36,13 +47,25 @@ impl StatefulPodControl<'_> {
         policy.map_or((false, false), |policy| (deletes(&policy.when_scaled), deletes(&policy.when_deleted)))
     }
 
+    /// A claim that is garbage collected with a pod of the ordinal, if there is one.
+    pub(super) fn claim_owned_by_pod(
+        &self,
+        ordinal: u64,
+    ) -> Result<Option<Cached<PersistentVolumeClaim>>, Error> {
+        let pod = self.pod_name(ordinal);
+        for claim in self.existing_claims(ordinal) {
+            if owner_references(&claim)?.iter().any(|owner| owner.kind == "Pod" && owner.name == pod) {
+                return Ok(Some(claim));
+            }
+        }
+        Ok(None)
+    }
+
     /// A claim that an earlier pod of the ordinal owns is about to be garbage collected: no new pod may use it.
     pub(super) fn check_claims_not_stale(&self, ordinal: u64) -> Result<(), Error> {
-        let (pod, (when_scaled, _)) = (self.pod_name(ordinal), self.deletes_claims());
-        for claim in self.existing_claims(ordinal).iter().filter(|_| when_scaled) {
-            if owner_references(claim)?.iter().any(|owner| owner.kind == "Pod" && owner.name == pod) {
-                return Err(Error::conflict(format!("pvc {} belongs to an earlier pod", claim.name())));
-            }
+        let (when_scaled, _) = self.deletes_claims();
+        if when_scaled && let Some(claim) = self.claim_owned_by_pod(ordinal)? {
+            return Err(Error::conflict(format!("pvc {} belongs to an earlier pod", claim.name())));
         }
         Ok(())
     }
@@ -91,8 +114,14 @@ impl StatefulPodControl<'_> {
         &self,
         ordinal: u64,
         pod: &PodSummary,
-        condemned: bool,
+        fate: Fate,
     ) -> Result<(), Error> {
+        let condemned = match fate {
+            Fate::Stays => false,
+            // What the scale-down began before it was held is not undone.
+            Fate::Held => self.claim_owned_by_pod(ordinal)?.is_some(),
+            Fate::ScaledDown => true,
+        };
         let wanted = self.claim_owner(pod, condemned);
         let is_managed = |owner: &OwnerReference| {
             owner.uid == self.set.uid() || owner.kind == "Pod" && owner.name == pod.name()
@@ -106,6 +135,7 @@ impl StatefulPodControl<'_> {
             }
             owners
         };
+        let mut result = Ok(());
         for claim in self.existing_claims(ordinal) {
             let owners = owner_references(&claim)?;
             if wanted.is_some() && owners.iter().any(is_foreign) {
@@ -124,9 +154,9 @@ impl StatefulPodControl<'_> {
                 claim.metadata.owner_references = (!owners.is_empty()).then_some(owners);
                 Ok(())
             };
-            self.context.modify(self.claims, &claim.decode()?, change).await?;
+            result = result.and(self.context.modify(self.claims, &claim.decode()?, change).await.map(drop));
         }
-        Ok(())
+        result
     }
 
     /// The object with which a pod's claims are garbage collected, if any.

@@ -86,8 +86,8 @@ impl Controller for StatefulSetController {
             pod_allowance: Allowance::new(&self.pods, &key.namespace),
             claim_allowance: Allowance::new(&self.claims, &key.namespace),
         };
-        let applied = control.apply(&state, &state.plan()).await;
-        context.update_status(&self.sets, set, state.status(set)).await?;
+        let (replaced, applied) = control.apply(&state, &state.plan()).await;
+        context.update_status(&self.sets, set, state.status(set, &replaced)).await?;
         applied?;
         let is_live = |revision: &ControllerRevision| state.is_live(revision);
         history.truncate(context, &self.revisions, spec.revision_history_limit, is_live).await?;

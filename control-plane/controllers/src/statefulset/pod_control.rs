@@ -10,9 +10,11 @@ use skiff_kube::controller::{ReconcileContext, delete_options};
 use skiff_kube::core::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, Volume};
 use skiff_kube::{Error, Lister, Object};
 
-use super::state::{Plan, StatefulSetState};
+use super::claims::Fate;
+use super::state::{Plan, StatefulSetState, ordinal};
 use crate::history::{CONTROLLER_REVISION_HASH, revision_template};
 use crate::util::allowance::{Allowance, limit_exceeded};
+use crate::util::bug::Bug;
 use crate::util::pod::PodSummary;
 use crate::util::pod_control::{BURST_REPLICAS, batches, max_batch, pod_from_template};
 use crate::volume::MAX_CLAIM_TEMPLATES;
@@ -43,44 +45,77 @@ impl StatefulPodControl<'_> {
         ]
     }
 
-    /// Repairs the pods that exist, and carries out a plan.
-    pub(super) async fn apply(&self, state: &StatefulSetState<'_>, plan: &Plan) -> Result<(), Error> {
+    /// Repairs the pods that exist, and carries out a plan. Returns the outdated pods that it has deleted, and the
+    /// first error.
+    pub(super) async fn apply(
+        &self,
+        state: &StatefulSetState<'_>,
+        plan: &Plan,
+    ) -> (Vec<u64>, Result<(), Error>) {
         if self.claim_templates().len() > MAX_CLAIM_TEMPLATES {
             let message =
                 format!("the StatefulSet is beyond the limit of {MAX_CLAIM_TEMPLATES} volumeClaimTemplates");
             self.context.warning(self.set, "FailedCreate", &message);
-            return Err(limit_exceeded(message));
+            return (Vec::new(), Err(limit_exceeded(message)));
         }
-        for (&ordinal, pod) in &state.pods {
-            // Before a condemned pod is deleted, or its claims would stay.
-            self.update_claim_owners(ordinal, pod, !state.ordinals.contains(&ordinal)).await?;
+        let mut result = self.create_all(state, &plan.create).await;
+        // A replica that cannot be created holds up a scale-down, also of parallel pods.
+        let condemned = plan.condemned.as_ref().filter(|_| result.is_ok());
+        let mut due: HashSet<u64> = condemned.into_iter().flatten().copied().collect();
+        due.extend(plan.terminal.iter().chain(&plan.outdated));
+        let mut to_delete = Vec::new();
+        for (&ordinal, pod) in state.pods.iter().rev() {
+            let fate = match (state.ordinals.contains(&ordinal), condemned) {
+                (true, _) => Fate::Stays,
+                (false, None) if !Bug::HeldScaleDownGivesUpClaims.is_planted(self.set) => Fate::Held,
+                (false, _) => Fate::ScaledDown,
+            };
+            let updated = self.update_claim_owners(ordinal, pod, fate).await;
+            // With the wrong owner, a claim would outlive a condemned pod or be deleted with a replica.
+            if due.contains(&ordinal)
+                && (updated.is_ok()
+                    || fate == Fate::Stays
+                        && self.claim_owned_by_pod(ordinal).is_ok_and(|claim| claim.is_none()))
+            {
+                to_delete.push(pod);
+            }
+            result = result.and(updated);
         }
-        // Slow start, for the claims too: where pods are refused, few claims are created in vain.
-        let (mut rest, mut batch) = (plan.create.as_slice(), 1);
+        to_delete.truncate(BURST_REPLICAS);
+        let mut replaced = Vec::new();
+        for batch in batches(&to_delete) {
+            for (pod, deleted) in batch.iter().zip(join_all(batch.iter().map(|pod| self.delete(pod))).await) {
+                if deleted.is_ok() {
+                    replaced.extend(ordinal(self.set, pod.name()).filter(|at| plan.outdated.contains(at)));
+                }
+                result = result.and(deleted);
+            }
+        }
+        for (&ordinal, pod) in state.pods.range(state.ordinals.clone()) {
+            if pod.is_active() && !due.contains(&ordinal) {
+                result = result.and(self.repair(ordinal, pod).await);
+            }
+        }
+        (replaced, result)
+    }
+
+    /// With slow start, for the claims too: where pods are refused, few claims are created in vain.
+    async fn create_all(&self, state: &StatefulSetState<'_>, mut rest: &[u64]) -> Result<(), Error> {
+        let (mut result, mut batch) = (Ok(()), 1);
         while !rest.is_empty() {
             let (ordinals, later) = rest.split_at(rest.len().min(batch));
             let created = ordinals.iter().map(|&ordinal| self.create(state.revision_for(ordinal), ordinal));
-            match join_all(created).await.into_iter().collect() {
-                Err::<(), Error>(error) if error.is_namespace_terminating() => return Ok(()),
-                created => created?,
+            for error in join_all(created).await.into_iter().filter_map(Result::err) {
+                match error {
+                    _ if error.is_namespace_terminating() => return Ok(()),
+                    // An earlier pod or claim is in the way of this ordinal alone.
+                    _ if error.is_conflict() || error.is_already_exists() => result = Err(error),
+                    _ => return Err(error),
+                }
             }
             (rest, batch) = (later, (batch * 2).min(max_batch(self.set.encode().len())));
         }
-        let pods: Vec<&PodSummary> =
-            plan.delete.iter().filter_map(|ordinal| state.pods.get(ordinal)).take(BURST_REPLICAS).collect();
-        for batch in batches(&pods) {
-            join_all(batch.iter().map(|pod| self.delete(pod)))
-                .await
-                .into_iter()
-                .collect::<Result<(), _>>()?;
-        }
-        let deleted: HashSet<&u64> = plan.delete.iter().collect();
-        for (&ordinal, pod) in state.pods.range(state.ordinals.clone()) {
-            if pod.is_active() && !deleted.contains(&ordinal) {
-                self.repair(ordinal, pod).await?;
-            }
-        }
-        Ok(())
+        result
     }
 
     async fn create(&self, revision: &ControllerRevision, ordinal: u64) -> Result<(), Error> {

@@ -25,7 +25,11 @@ pub(super) struct StatefulSetState<'a> {
     update: &'a ControllerRevision,
     /// Pods with lower ordinals keep the current revision.
     partition: u64,
-    /// `None` with the OnDelete strategy.
+    /// Missing pods with lower ordinals are created with the current revision.
+    first_updated: u64,
+    /// RollingUpdate, not OnDelete.
+    rolling: bool,
+    /// `None` where the spec has none.
     max_unavailable: Option<i64>,
     /// `podManagementPolicy: Parallel`.
     parallel: bool,
@@ -35,10 +39,15 @@ pub(super) struct StatefulSetState<'a> {
 }
 
 /// The ordinals of the pods to create and to delete next.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) create: Vec<u64>,
-    pub(super) delete: Vec<u64>,
+    /// Replicas that have failed or succeeded.
+    pub(super) terminal: Vec<u64>,
+    /// `None` while a scale-down would have to wait for the replicas that stay.
+    pub(super) condemned: Option<Vec<u64>>,
+    /// Replicas that the rolling update replaces.
+    pub(super) outdated: Vec<u64>,
 }
 
 /// The number at the end of a pod's name.
@@ -51,8 +60,8 @@ fn has_revision(pod: &PodSummary, revision: &ControllerRevision) -> bool {
 }
 
 /// How many pods a rolling update may take down at once: a percentage is rounded down, but not to zero.
-fn max_unavailable(value: Option<&IntOrString>, replicas: i32) -> i64 {
-    value.and_then(|value| scaled(value, replicas.into(), Round::Down)).unwrap_or(1).max(1)
+fn max_unavailable(value: &IntOrString, replicas: i32) -> i64 {
+    scaled(value, replicas.into(), Round::Down).unwrap_or(1).max(1)
 }
 
 impl<'a> StatefulSetState<'a> {
@@ -65,16 +74,25 @@ impl<'a> StatefulSetState<'a> {
         let unsigned = |field: Option<i32>| field.and_then(|value| u64::try_from(value).ok());
         let start = unsigned(spec.ordinals.as_ref().and_then(|ordinals| ordinals.start)).unwrap_or(0);
         let strategy = spec.update_strategy.clone().unwrap_or_default();
-        let rolling = strategy.rolling_update.unwrap_or_default();
+        let rolling = strategy.type_.as_deref() != Some("OnDelete");
+        let not_updated = match &strategy.rolling_update {
+            Some(update) => update.partition,
+            // Without a partition, the status tells how far the rollout has come.
+            None => set.status.as_ref().filter(|_| rolling).and_then(|status| status.current_replicas),
+        };
+        let update = strategy.rolling_update.unwrap_or_default();
         let current = set.status.as_ref().and_then(|status| status.current_revision.as_deref());
         StatefulSetState {
             pods: pods.into_iter().filter_map(|pod| Some((ordinal(set, pod.name())?, pod))).collect(),
             ordinals: start..start + unsigned(spec.replicas).unwrap_or(1),
             current: history.old.iter().find(|old| Some(old.name()) == current).unwrap_or(&history.update),
             update: &history.update,
-            partition: start + unsigned(rolling.partition).unwrap_or(0),
-            max_unavailable: (strategy.type_.as_deref() != Some("OnDelete"))
-                .then(|| max_unavailable(rolling.max_unavailable.as_ref(), spec.replicas.unwrap_or(1))),
+            partition: start + unsigned(update.partition).unwrap_or(0),
+            first_updated: start + unsigned(not_updated).unwrap_or(0),
+            rolling,
+            max_unavailable: update
+                .max_unavailable
+                .map(|value| max_unavailable(&value, spec.replicas.unwrap_or(1))),
             parallel: spec.pod_management_policy.as_deref() == Some("Parallel"),
             collision_count: history.collision_count,
             min_ready_seconds: spec.min_ready_seconds.unwrap_or(0).into(),
@@ -88,7 +106,7 @@ impl<'a> StatefulSetState<'a> {
 
     /// The revision of a new pod.
     pub(super) fn revision_for(&self, ordinal: u64) -> &ControllerRevision {
-        if ordinal < self.partition { self.current } else { self.update }
+        if ordinal < self.first_updated { self.current } else { self.update }
     }
 
     /// Whether an old revision must be kept.
@@ -109,7 +127,7 @@ impl<'a> StatefulSetState<'a> {
                     false
                 }
                 Some(pod) if pod.is_terminal() && !pod.is_deleting() => {
-                    plan.delete.push(ordinal);
+                    plan.terminal.push(ordinal);
                     false
                 }
                 Some(pod) => self.is_available(pod),
@@ -121,36 +139,50 @@ impl<'a> StatefulSetState<'a> {
         let condemned = || self.pods.iter().filter(|(ordinal, _)| !self.ordinals.contains(ordinal));
         let first_unavailable =
             condemned().find(|(_, pod)| !self.is_available(pod)).map(|(ordinal, _)| ordinal);
+        let due = plan.condemned.insert(Vec::new());
         for (ordinal, pod) in condemned().rev() {
             // An unavailable pod waits for the unavailable ones below it.
             let is_due = self.parallel || self.is_available(pod) || first_unavailable == Some(ordinal);
             if is_due && !pod.is_deleting() {
-                plan.delete.push(*ordinal);
+                due.push(*ordinal);
             }
             if !self.parallel {
                 return plan;
             }
         }
-        let Some(max_unavailable) = self.max_unavailable.filter(|_| plan == Plan::default()) else {
-            return plan;
-        };
-        let mut unavailable = 0;
-        for ordinal in (self.partition..self.ordinals.end).rev() {
-            let Some(pod) = self.pods.get(&ordinal) else { continue };
-            if !has_revision(pod, self.update) && !pod.is_deleting() {
-                plan.delete.push(ordinal);
-                unavailable += 1;
-            } else if !self.is_available(pod) {
-                unavailable += 1;
-            }
-            if unavailable >= max_unavailable {
-                break;
-            }
+        if self.rolling && due.is_empty() && plan.create.is_empty() && plan.terminal.is_empty() {
+            plan.outdated = self.rolling_update();
         }
         plan
     }
 
-    pub(super) fn status(&self, set: &StatefulSet) -> StatefulSetStatus {
+    /// The outdated pods to delete next, once every replica has a pod.
+    fn rolling_update(&self) -> Vec<u64> {
+        let replicas = || self.pods.range(self.ordinals.clone());
+        // Only a `maxUnavailable` in the spec counts the pods that the rollout has not reached.
+        let mut spare = self.max_unavailable.map_or(1, |max| {
+            max - i64::from(count(replicas().filter(|(_, pod)| !self.is_available(pod)).count()))
+        });
+        let (mut outdated, mut updating) = (Vec::new(), 0);
+        for (&ordinal, pod) in replicas().rev().take_while(|(ordinal, _)| **ordinal >= self.partition) {
+            let available = self.is_available(pod);
+            if !has_revision(pod, self.update) && !pod.is_deleting() && (!available || spare > 0) {
+                outdated.push(ordinal);
+                spare -= i64::from(available);
+                updating += 1;
+            } else if !available {
+                updating += 1;
+            }
+            if updating >= self.max_unavailable.unwrap_or(1) {
+                break;
+            }
+        }
+        outdated
+    }
+
+    /// The pods that the rolling update has just deleted are `replaced`. Were they still counted as current, their
+    /// successors could get the current revision again.
+    pub(super) fn status(&self, set: &StatefulSet, replaced: &[u64]) -> StatefulSetStatus {
         let number =
             |holds: &dyn Fn(&PodSummary) -> bool| count(self.pods.values().filter(|pod| holds(pod)).count());
         let at =
@@ -159,13 +191,15 @@ impl<'a> StatefulSetState<'a> {
         let is_ready = |pod: &PodSummary| pod.phase() == "Running" && pod.is_ready();
         let ready = number(&is_ready);
         let is_all = |pods: i32| u64::try_from(pods) == Ok(self.ordinals.end - self.ordinals.start);
-        let complete = [replicas, updated, ready].into_iter().all(is_all) && self.max_unavailable.is_some();
+        let complete = [replicas, updated, ready].into_iter().all(is_all) && self.rolling;
         let current = if complete { self.update } else { self.current };
+        let replaced = replaced.iter().filter_map(|ordinal| self.pods.get(ordinal));
+        let replaced = count(replaced.filter(|pod| has_revision(pod, current)).count());
         StatefulSetStatus {
             observed_generation: set.metadata.generation,
             replicas,
             ready_replicas: nonzero(ready),
-            current_replicas: nonzero(at(current)),
+            current_replicas: nonzero(at(current) - replaced),
             updated_replicas: nonzero(updated),
             // Unlike the other counts, it is stored even where it is zero.
             available_replicas: Some(number(&|pod| {
@@ -185,10 +219,9 @@ mod tests {
 
     #[test]
     fn a_max_unavailable_percentage_is_rounded_down_to_at_least_one() {
-        let of =
-            |text: &str, replicas| max_unavailable(Some(&IntOrString::String(text.to_owned())), replicas);
+        let of = |text: &str, replicas| max_unavailable(&IntOrString::String(text.to_owned()), replicas);
         assert_eq!((of("50%", 3), of("25%", 10), of("50%", 4)), (1, 2, 2));
         assert_eq!((of("10%", 3), of("100%", i32::MAX)), (1, i32::MAX.into()));
-        assert_eq!((max_unavailable(Some(&IntOrString::Int(3)), 5), max_unavailable(None, 5)), (3, 1));
+        assert_eq!(max_unavailable(&IntOrString::Int(3), 5), 3);
     }
 }

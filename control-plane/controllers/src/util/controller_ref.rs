@@ -104,8 +104,9 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
         if self.owner.is_deleting() {
             return Ok(claimed);
         }
+        let mut result = Ok(());
         for object in mismatched {
-            self.release(lister, &object.decode()?).await?;
+            result = result.and(self.release(lister, &object).await);
         }
         let mut orphans = lister.select(self.owner.namespace(), &self.selector);
         orphans.retain(|object| object.controller().is_none() && !object.is_deleting() && matches(object));
@@ -113,11 +114,12 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
             self.recheck_deletion_timestamp().await?;
         }
         for orphan in orphans {
-            if self.adopt(lister, &orphan.decode()?).await? {
-                claimed.push(orphan);
+            match self.adopt(lister, &orphan).await {
+                Ok(adopted) => claimed.extend(adopted.then_some(orphan)),
+                Err(error) => result = result.and(Err(error)),
             }
         }
-        Ok(claimed)
+        result.map(|()| claimed)
     }
 
     /// An owner that is being deleted must not adopt, even if the cache does not show that yet.
@@ -130,10 +132,11 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
         }
     }
 
-    async fn adopt<K: Object>(&self, lister: &Lister<K>, orphan: &K) -> Result<bool, Error> {
-        let reference = controller_ref(self.owner);
+    async fn adopt<K: Object>(&self, lister: &Lister<K>, orphan: &Cached<K>) -> Result<bool, Error> {
+        let (orphan, reference) = (&orphan.decode()?, controller_ref(self.owner));
         let adopted = self.context.modify(lister, orphan, |object| {
-            if controller_of(object.meta()).is_some() {
+            // The cache may not show yet that this owner has adopted it.
+            if controller_of(object.meta()).is_some_and(|controller| controller.uid != reference.uid) {
                 return Err(Error::conflict("another controller has adopted it"));
             }
             let owners = object.metadata_mut().owner_references.get_or_insert_default();
@@ -150,7 +153,8 @@ impl<'a, O: Object> ControllerRefManager<'a, O> {
         }
     }
 
-    async fn release<K: Object>(&self, lister: &Lister<K>, dependent: &K) -> Result<(), Error> {
+    async fn release<K: Object>(&self, lister: &Lister<K>, dependent: &Cached<K>) -> Result<(), Error> {
+        let dependent = &dependent.decode()?;
         let released = self.context.modify(lister, dependent, |object| {
             if let Some(owners) = &mut object.metadata_mut().owner_references {
                 owners.retain(|owner| owner.uid != self.owner.uid());

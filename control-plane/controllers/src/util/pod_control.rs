@@ -30,22 +30,30 @@ pub(crate) fn batches<'a, 'b>(pods: &'a [&'b PodSummary]) -> std::slice::Chunks<
     pods.chunks(max_batch(pods.iter().map(|pod| pod.cached.json().len()).max().unwrap_or(0)))
 }
 
-/// Runs the requests `0..count`: one at first, and one more at a time for each success, up to `limit`. After a
-/// failure none starts, and those in flight are awaited.
-async fn slow_start<F>(count: usize, limit: usize, request: impl Fn(usize) -> F) -> Result<(), Error>
+/// Runs the requests `0..count`: one at first, and one more at a time for each success, up to `limit`. After more
+/// than `tolerated` failures none starts, and those in flight are awaited.
+async fn slow_start<F>(
+    count: usize,
+    limit: usize,
+    tolerated: usize,
+    request: impl Fn(usize) -> F,
+) -> Result<(), Error>
 where
     F: Future<Output = Result<(), Error>>,
 {
-    let (mut running, mut started, mut window) = (FuturesUnordered::new(), 0, 1);
+    let (mut running, mut started, mut failed, mut window) = (FuturesUnordered::new(), 0, 0, 1);
     let mut result: Result<(), Error> = Ok(());
     loop {
-        while result.is_ok() && started < count && running.len() < window {
+        while failed <= tolerated && started < count && running.len() < window {
             running.push(request(started));
             started += 1;
         }
         let Some(ended) = running.next().await else { return result };
+        match ended {
+            Ok(()) => window = limit.min(window + 1),
+            Err(_) => failed += 1,
+        }
         result = result.and(ended);
-        window = limit.min(window + 1);
     }
 }
 
@@ -69,11 +77,17 @@ pub(crate) struct PodControl<'a> {
     context: &'a ReconcileContext,
     pods: &'a Lister<Pod>,
     owner: ObjectReference,
+    tolerated_failures: usize,
 }
 
 impl<'a> PodControl<'a> {
     pub(crate) fn new(context: &'a ReconcileContext, pods: &'a Lister<Pod>, owner: &impl Object) -> Self {
-        PodControl { context, pods, owner: owner.versioned_reference() }
+        PodControl { context, pods, owner: owner.versioned_reference(), tolerated_failures: 0 }
+    }
+
+    /// Goes on creating after so many failures: where pods differ, one refusal says little about the next.
+    pub(crate) fn tolerating(self, failures: usize) -> Self {
+        PodControl { tolerated_failures: failures, ..self }
     }
 
     /// Creates the pods `0..count` with [`slow_start`].
@@ -88,7 +102,7 @@ impl<'a> PodControl<'a> {
         let allowance = &Allowance::new(self.pods, self.namespace());
         let limit = max_batch(pod(0).encode().len());
         let create = move |index: usize| self.create_one(pod(index).encode(), allowance);
-        let result = slow_start(count, limit, create).await;
+        let result = slow_start(count, limit, self.tolerated_failures, create).await;
         match result {
             // The owner goes with its namespace.
             Err(error) if !error.is_namespace_terminating() => {
@@ -129,13 +143,12 @@ impl<'a> PodControl<'a> {
 
     /// Deletes the first [`BURST_REPLICAS`] pods; their events requeue the owner for the rest.
     pub(crate) async fn delete(&self, pods: &[&PodSummary]) -> Result<(), Error> {
+        let mut result = Ok(());
         for batch in batches(&pods[..pods.len().min(BURST_REPLICAS)]) {
-            join_all(batch.iter().map(|pod| self.delete_one(pod)))
-                .await
-                .into_iter()
-                .collect::<Result<(), _>>()?;
+            let deleted = join_all(batch.iter().map(|pod| self.delete_one(pod))).await;
+            result = result.and(deleted.into_iter().collect());
         }
-        Ok(())
+        result
     }
 
     async fn delete_one(&self, pod: &PodSummary) -> Result<(), Error> {
@@ -171,7 +184,7 @@ mod tests {
                 ended.set(ended.get() + 1);
                 if index < quota { Ok(()) } else { Err(Error::bad_request("over the quota")) }
             };
-            assert_eq!(slow_start(100, 8, request).await.is_ok(), quota == 100);
+            assert_eq!(slow_start(100, 8, 0, request).await.is_ok(), quota == 100);
             assert_eq!([started.get(), ended.get(), peak.get()], [attempts, attempts, most]);
         }
     }
