@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use futures::StreamExt;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use skiff_kube::Client;
 use skiff_test_support::wait::expect_that;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -30,21 +31,28 @@ fn json_of(value: &Value) -> Response {
 }
 
 /// A program that has things, and tells who it was asked by.
-fn extension(things: Arc<AtomicUsize>) -> Router {
+fn extension(things: Arc<AtomicUsize>, delete_verb: &str) -> Router {
     let described = json!({ "kind": "APIResourceList", "groupVersion": "extra.example.com/v1", "resources": [{
         "name": "things", "singularName": "thing", "namespaced": true, "kind": "Thing",
-        "verbs": ["deletecollection", "get", "list", "watch"],
+        "verbs": [delete_verb, "get", "list", "watch"],
     }] });
     let documents = json!({ "paths": { "apis/extra.example.com/v1": {
         "serverRelativeURL": "/openapi/v3/apis/extra.example.com/v1?hash=1"
     } } });
+    let (left, at_once) = (things.clone(), delete_verb == "deletecollection");
+    let one = async move |method: Method, headers: HeaderMap, body: String| {
+        if method == Method::DELETE {
+            left.fetch_sub(1, Ordering::Relaxed);
+        }
+        json_of(&json!({ "type": headers["content-type"].to_str().unwrap(), "body": body }))
+    };
     let list = async move |request: Request| {
         if request.uri().query().is_some_and(|query| query.contains("watch")) {
             let event = json!({ "type": "ADDED", "object": { "metadata": { "name": "a" } } });
             let first = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::from(format!("{event}\n")))]);
             return Body::from_stream(first.chain(futures::stream::pending())).into_response();
         }
-        if request.method() == Method::DELETE {
+        if at_once && request.method() == Method::DELETE {
             things.store(0, Ordering::Relaxed);
         }
         let header =
@@ -65,13 +73,15 @@ fn extension(things: Arc<AtomicUsize>) -> Router {
         .route(API, get(async move || json_of(&described)))
         .route("/openapi/v3", get(async move || json_of(&documents)))
         .route("/apis/extra.example.com/v1/namespaces/{namespace}/things", any(list))
+        .route("/apis/extra.example.com/v1/namespaces/{namespace}/things/a", any(one))
         .route("/apis/extra.example.com/v1/namespaces/{namespace}/things/a/echo", any(echo))
 }
 
 /// A server that has `things` behind it, checked by `authority` where there is one.
-async fn behind(things: usize, is_checked: bool) -> (Server, Arc<AtomicUsize>) {
+async fn behind(things: usize, is_checked: bool, delete_verb: &str) -> (Server, Arc<AtomicUsize>) {
     let things = Arc::new(AtomicUsize::new(things));
-    let (address, authority) = program::start(&["extra.default.svc"], extension(things.clone())).await;
+    let (address, authority) =
+        program::start(&["extra.default.svc"], extension(things.clone(), delete_verb)).await;
     let server = Server::start().await;
     server.run();
     let service = json!({
@@ -107,12 +117,22 @@ async fn until(server: &Server, path: &str, wanted: impl Fn(&Reply) -> bool) -> 
 
 #[tokio::test]
 async fn what_another_program_serves_is_found_here() {
-    let (server, _) = behind(2, true).await;
+    let (server, _) = behind(2, true, "delete").await;
     let list = server.get(THINGS).await.good();
     assert_eq!(list["items"].as_array().unwrap().len(), 2);
     assert_eq!(list["asked"], json!(["system:admin", "system:masters", null]));
     let told = server.client().ask(THINGS).await.unwrap();
     assert_eq!(told["asked"][0], "system:kube-controller-manager");
+    let patch = skiff_kube::Request {
+        method: Method::PATCH,
+        path: format!("{THINGS}/a"),
+        content_type: "application/merge-patch+json",
+        body: b"{}".into(),
+    };
+    let echoed: Value = serde_json::from_slice(&server.client().send(patch).await.unwrap()).unwrap();
+    assert_eq!(echoed, json!({ "type": "application/merge-patch+json", "body": "{}" }));
+    let mut pieces = server.client().watch(format!("{THINGS}?watch=true")).await.unwrap();
+    assert!(String::from_utf8_lossy(&pieces.next().await.unwrap().unwrap()).contains("ADDED"));
 
     let jane = server.call("GET", THINGS, &["x-test-certificate: jane"], Bytes::new()).await;
     let why = "things.extra.example.com is forbidden: User \"system:jane\" cannot list resource \"things\" in API \
@@ -168,16 +188,37 @@ async fn programs_know_the_proxy_and_are_known() {
 
 #[tokio::test]
 async fn a_namespace_is_emptied_of_what_others_keep_in_it() {
-    let (server, things) = behind(3, false).await;
+    for verb in ["deletecollection", "delete"] {
+        let (server, things) = behind(3, false, verb).await;
+        server.post("/api/v1/namespaces", json!({ "metadata": { "name": "spare" } })).await.good();
+        server.delete("/api/v1/namespaces/spare", json!({})).await.good();
+        until(&server, "/api/v1/namespaces/spare", |reply| reply.code == 404).await;
+        assert_eq!(things.load(Ordering::Relaxed), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_namespace_waits_for_an_api_that_has_never_answered_unless_it_serves_metrics() {
+    let (server, path) = (Server::start().await, "/api/v1/namespaces/spare");
+    server.run();
+    let mut metrics = register(&server, 443, json!({})).await.good();
+    metrics["metadata"] = json!({ "name": "v1.external.metrics.k8s.io" });
+    metrics["spec"]["group"] = json!("external.metrics.k8s.io");
+    server.post(SERVICES, metrics).await.good();
+    until(&server, "/apis/external.metrics.k8s.io", |reply| reply.code == 200).await;
     server.post("/api/v1/namespaces", json!({ "metadata": { "name": "spare" } })).await.good();
-    server.delete("/api/v1/namespaces/spare", json!({})).await.good();
-    until(&server, "/api/v1/namespaces/spare", |reply| reply.code == 404).await;
-    assert_eq!(things.load(Ordering::Relaxed), 0);
+    server.delete(path, json!({})).await.good();
+    until(&server, path, |reply| {
+        reply.body["status"].to_string().contains("1 failing: extra.example.com/v1")
+    })
+    .await;
+    server.delete(&format!("{SERVICES}/v1.extra.example.com"), json!({})).await.good();
+    until(&server, path, |reply| reply.code == 404).await;
 }
 
 #[tokio::test]
 async fn other_protocols_pass_through() {
-    let (server, _) = behind(1, true).await;
+    let (server, _) = behind(1, true, "delete").await;
     let mut stream = server.connect().await;
     let request = format!(
         "GET {THINGS}/a/echo HTTP/1.1\r\nhost: test\r\nx-test-certificate: admin\r\nconnection: upgrade\r\n\

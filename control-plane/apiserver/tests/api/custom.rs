@@ -10,7 +10,7 @@ use skiff_kube::{Lister, Loopback, ObjectKey};
 use skiff_test_support::wait::expect_that;
 
 use crate::client::{Reply, Server, text};
-use crate::webhooks::program;
+use crate::webhooks::{block_deletion, program};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const TRAINS: &str = "/apis/example.com/v1/namespaces/default/trains";
@@ -330,6 +330,16 @@ async fn a_terminating_crd_refuses_creates_and_waits_for_its_objects() {
     assert!(refused.bad().2.ends_with("create not allowed while custom resource definition is terminating"));
     let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
     server.patch(&held, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
+    while definitions.told().await.0 != "DELETED" {}
+}
+
+#[tokio::test]
+async fn a_crd_is_deleted_after_the_webhook_of_its_objects() {
+    let server = server().await;
+    train(&server, "a", json!({ "line": "S1" })).await.good();
+    block_deletion(&server, "a", &format!("{TRAINS}/a")).await;
+    let mut definitions = server.watch(&format!("{DEFINITIONS}?watch=1")).await;
+    server.delete(&format!("{DEFINITIONS}/trains.example.com"), json!({})).await.good();
     while definitions.told().await.0 != "DELETED" {}
 }
 

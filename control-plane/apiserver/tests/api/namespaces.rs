@@ -140,3 +140,24 @@ async fn a_slow_deletion_delays_no_other_and_spares_a_new_namespace_of_the_same_
     server.get(&format!("{path}/secrets/new")).await.good();
     assert_eq!(server.get(&path).await.good(), new);
 }
+
+#[tokio::test]
+async fn a_refused_deletion_is_reported_and_keeps_nothing_else() {
+    let (server, path) = (Server::start().await, format!("{NAMESPACES}/shop"));
+    server.run();
+    server.post(NAMESPACES, json!({ "metadata": { "name": "shop" } })).await.good();
+    for (plural, name) in [("configmaps", "a"), ("configmaps", "b"), ("secrets", "c")] {
+        server.post(&format!("{path}/{plural}"), json!({ "metadata": { "name": name } })).await.good();
+    }
+    webhooks::block_deletion(&server, "a", &format!("{path}/configmaps/a")).await;
+    let mut events = server.watch(&format!("{NAMESPACES}?watch=1")).await;
+    server.delete(&path, json!({})).await.good();
+    while !events.next().await.unwrap()["object"]["status"].to_string().contains("ContentDeletionFailed") {}
+    assert!(server.get(&path).await.good()["status"].to_string().contains("maps.example.com"));
+    for (object, code) in [("configmaps/a", 200), ("configmaps/b", 404), ("secrets/c", 404)] {
+        assert_eq!(server.get(&format!("{path}/{object}")).await.code, code, "{object}");
+    }
+    let webhook = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/validating";
+    server.delete(webhook, json!({})).await.good();
+    while events.told().await.0 != "DELETED" {}
+}

@@ -46,6 +46,17 @@ pub(crate) async fn register(
     server.post(&format!("{REGISTRATION}/{kind}webhookconfigurations"), configuration).await
 }
 
+/// Has a webhook without a Service judge the deletions of the objects with a name; `path` is one of them.
+pub(crate) async fn block_deletion(server: &Server, name: &str, path: &str) {
+    let dead = json!({
+        "clientConfig": { "service": { "namespace": "default", "name": "missing" } },
+        "rules": [{ "apiGroups": ["*"], "apiVersions": ["*"], "operations": ["DELETE"], "resources": ["*"] }],
+        "matchConditions": [{ "name": "named", "expression": format!("request.name == '{name}'") }],
+    });
+    register(server, "validating", "", "", dead).await.good();
+    while server.delete(path, json!({ "dryRun": ["All"] })).await.code != 500 {}
+}
+
 async fn map(server: &Server, name: &str) -> crate::client::Reply {
     server.post(MAPS, json!({ "metadata": { "name": name }, "data": { "from": "client" } })).await
 }

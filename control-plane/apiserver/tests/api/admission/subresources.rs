@@ -89,9 +89,9 @@ async fn both_phases_see_each_subresource_as_its_own_kind() {
 }
 
 #[tokio::test]
-async fn validation_comes_before_validating_webhooks_and_an_eviction_is_no_delete() {
+async fn validation_comes_before_validating_webhooks_and_an_eviction_is_no_delete_or_update() {
     let server = populated().await;
-    register(&server, "validating", &["pods"], describe).await;
+    register(&server, "validating", &["pods", "pods/status"], describe).await;
     let invalid = pod("q", json!({ "containers": [{ "name": "c" }] }));
     assert_eq!(server.post(&format!("{CORE}/pods"), invalid).await.code, 422);
     let immutable = r#"{"spec":{"hostPID":true}}"#;
