@@ -183,6 +183,32 @@ fn exec_hooks_run_after_the_start_and_before_the_signal() {
 }
 
 #[test]
+fn a_hook_that_a_probe_began_outlasts_the_deletion_and_a_shorter_grace_period() {
+    let ns = scenario("hook-goes-on");
+    let hook = "echo begun >> /host/journal; until [ -e /tmp/go ]; do sleep 0.1; done; sleep 2; echo done >> /host/journal";
+    let spec = format!(
+        "
+        {}
+        terminationGracePeriodSeconds: 600
+        containers:
+        - serve: trap 'echo TERM >> /host/journal; exit 0' TERM; echo up
+          volumeMounts: [{{name: host, mountPath: /host}}]
+          lifecycle: {{preStop: {{exec: {{command: [sh, -c, '{hook}']}}}}}}
+          livenessProbe:
+            {{exec: {{command: [test, '!', -e, /tmp/sick]}}, periodSeconds: 1, timeoutSeconds: 60, failureThreshold: 1}}",
+        ns.host_volume()
+    );
+    ns.run_pod("box", &spec);
+    ns.wait_log("box", "main", "up");
+    ns.exec("box", "touch /tmp/sick; until [ -s /host/journal ]; do sleep 0.1; done");
+    ns.kubectl().ok("delete pod box --wait=false");
+    ns.kubectl().ok("delete pod box --wait=false --grace-period=300");
+    ns.exec("box", "touch /tmp/go");
+    ns.wait_deleted("box");
+    assert_eq!(ns.journal(), ["begun", "done", "TERM"]);
+}
+
+#[test]
 fn http_and_sleep_hooks_run() {
     let ns = scenario("http-hooks");
     let (port, requests) = ns.http_listener();

@@ -110,6 +110,7 @@ struct Worker {
     /// By the id of the container.
     probers: HashMap<String, Prober>,
     stops: HashMap<String, Job<()>>,
+    pre_stops: HashMap<String, stop::PreStop>,
     /// The postStart hook that runs, with the id of its container. No other container starts meanwhile.
     post_start: Option<(String, Job<Result<(), HookError>>)>,
     /// There from the moment when no container is to start again.
@@ -165,6 +166,7 @@ impl Worker {
             starts: HashMap::new(),
             probers: HashMap::new(),
             stops: HashMap::new(),
+            pre_stops: HashMap::new(),
             post_start: None,
             ending: None,
             context,

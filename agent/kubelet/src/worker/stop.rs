@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::pod::is_terminal;
 use skiff_kube::{Object, core};
 use skiff_tracing::in_current_span;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::view::{ContainerRecord, Stop};
@@ -32,17 +32,23 @@ pub(super) struct Ending {
     /// When its containers are killed.
     deadline: Instant,
     job: Option<Job<()>>,
-    /// Whether preStop hooks have been run.
-    hooked: bool,
 }
+
+/// What is left to do of a container's `Killing` event and preStop hook. A stop that replaces another, as when the pod
+/// is deleted or its grace period shortened, goes on with it: the hook is neither repeated nor cut short.
+#[derive(Clone, Default)]
+pub(super) struct PreStop(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 /// One container to stop.
 struct Stopping {
     target: Target,
     reference: ObjectReference,
     is_sidecar: bool,
-    /// For the event; `None` where the stop has begun before, with event and hook.
-    message: Option<String>,
+    pre_stop: PreStop,
+}
+
+fn stop_message(run: &ContainerRecord) -> String {
+    format!("Stopping container {}", run.name())
 }
 
 fn deadline(grace: i64) -> Instant {
@@ -59,20 +65,17 @@ fn ending_grace(state: &PodState) -> i64 {
 }
 
 impl Worker {
-    fn stopping(
-        &self,
-        pod: &Pod,
-        members: &[PodContainer<'_>],
-        run: &ContainerRecord,
-        message: Option<String>,
-    ) -> Stopping {
+    fn stopping(&self, pod: &Pod, members: &[PodContainer<'_>], run: &ContainerRecord) -> Stopping {
         match members.iter().find(|member| member.name() == run.name()) {
-            Some(member) => Stopping {
-                target: self.target(pod, member, run.id()),
-                reference: member.reference(pod),
-                is_sidecar: member.role == Role::Sidecar,
-                message,
-            },
+            Some(member) => {
+                let (target, reference) = (self.target(pod, member, run.id()), member.reference(pod));
+                let pre_stop = self.pre_stops.get(run.id()).cloned().unwrap_or_else(|| {
+                    let message =
+                        run.stop.as_ref().map_or_else(|| stop_message(run), |stop| stop.message.clone());
+                    PreStop::new(self.context.clone(), target.clone(), reference.clone(), message)
+                });
+                Stopping { target, reference, is_sidecar: member.role == Role::Sidecar, pre_stop }
+            }
             // Of an orphan nothing is known.
             None => {
                 let target = Target {
@@ -82,9 +85,20 @@ impl Worker {
                     container: core::Container::default(),
                     pacer: self.handle.pacer.clone(),
                 };
-                Stopping { target, reference: pod.reference(), is_sidecar: false, message: None }
+                Stopping {
+                    target,
+                    reference: pod.reference(),
+                    is_sidecar: false,
+                    pre_stop: PreStop::default(),
+                }
             }
         }
+    }
+
+    /// Cancels the hooks of containers that have exited.
+    fn prune_pre_stops(&mut self) {
+        self.pre_stops
+            .retain(|id, _| self.view.instances.iter().any(|run| run.id() == id && run.is_running()));
     }
 
     /// Stops the containers of a pod that goes on: those that are marked, and all whose sandbox is lost.
@@ -94,9 +108,10 @@ impl Worker {
             let restart = members
                 .iter()
                 .any(|member| member.name() == run.name() && plan::restarts_on_failure(pod, member));
-            let message = format!("Stopping container {}", run.name());
+            let message = stop_message(run);
             run.stop.get_or_insert(Stop { message, grace: None, restart });
         }
+        self.prune_pre_stops();
         let view = &self.view;
         self.stops.retain(|id, job| {
             job.take().is_none() && view.instances.iter().any(|run| run.id() == id && run.is_running())
@@ -105,7 +120,8 @@ impl Worker {
             let Some(stop) = run.stop.as_ref().filter(|_| !self.stops.contains_key(run.id())) else {
                 continue;
             };
-            let stopping = self.stopping(pod, members, run, Some(stop.message.clone()));
+            let stopping = self.stopping(pod, members, run);
+            self.pre_stops.insert(run.id().to_owned(), stopping.pre_stop.clone());
             let work = stop_all(
                 self.context.clone(),
                 vec![stopping],
@@ -166,8 +182,9 @@ impl Worker {
     }
 
     fn stop_containers(&mut self, state: &PodState, members: &[PodContainer<'_>]) {
+        self.prune_pre_stops();
         let due = deadline(ending_grace(state));
-        let mut ending = self.ending.take().unwrap_or(Ending { deadline: due, job: None, hooked: false });
+        let mut ending = self.ending.take().unwrap_or(Ending { deadline: due, job: None });
         if due < ending.deadline {
             (ending.deadline, ending.job) = (due, None);
         }
@@ -175,18 +192,13 @@ impl Worker {
         if ending.job.is_none() && self.view.is_running() {
             let mut running: Vec<_> = self.view.instances.iter().filter(|run| run.is_running()).collect();
             running.sort_by_key(|run| members.iter().position(|member| member.name() == run.name()));
-            let message = |run: &ContainerRecord| {
-                (!ending.hooked && run.stop.is_none()).then(|| format!("Stopping container {}", run.name()))
-            };
-            let all = running
-                .into_iter()
-                .map(|run| self.stopping(&state.pod, members, run, message(run)))
-                .collect();
+            let all: Vec<_> =
+                running.into_iter().map(|run| self.stopping(&state.pod, members, run)).collect();
+            self.pre_stops.extend(all.iter().map(|stop| (stop.target.id.clone(), stop.pre_stop.clone())));
             ending.job = Some(Job::spawn(
                 &self.handle.notify,
                 in_current_span(stop_all(self.context.clone(), all, ending.deadline)),
             ));
-            ending.hooked = true;
         }
         self.ending = Some(ending);
     }
@@ -198,7 +210,7 @@ async fn stop_all(context: Arc<Context>, containers: Vec<Stopping>, deadline: In
     let (context, began) = (&*context, Instant::now());
     let stopped = &watch::Sender::new(vec![false; containers.len()]);
     let stops = containers.iter().enumerate().map(|(at, container)| async move {
-        container.pre_stop(context, deadline).await;
+        container.pre_stop.finish(deadline).await;
         if container.is_sidecar {
             let mut stopped = stopped.subscribe();
             let _ =
@@ -216,26 +228,36 @@ async fn stop_all(context: Arc<Context>, containers: Vec<Stopping>, deadline: In
     sleep(STOP_AGAIN.saturating_sub(began.elapsed())).await;
 }
 
-impl Stopping {
-    async fn pre_stop(&self, context: &Context, deadline: Instant) {
-        let Some(message) = &self.message else { return };
-        context.recorder.normal(&self.reference, "Killing", message);
-        let Some(hook) =
-            self.target.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref())
-        else {
-            return;
+impl PreStop {
+    fn new(context: Arc<Context>, target: Target, reference: ObjectReference, message: String) -> PreStop {
+        let work = async move {
+            context.recorder.normal(&reference, "Killing", message);
+            let hook = target.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref());
+            let Some(hook) = hook else { return };
+            if let Err(error) = action::hook(&context, &target, hook).await {
+                // Its command and output may hold secrets.
+                tracing::debug!(
+                    container = target.id,
+                    runtime_failed = matches!(error, action::HookError::Runtime(_)),
+                    "preStop hook failed"
+                );
+                context.recorder.warning(&reference, "FailedPreStopHook", "PreStopHook failed");
+            }
         };
-        if let Ok(Err(error)) = timeout_at(deadline, action::hook(context, &self.target, hook)).await {
-            // Its command and output may hold secrets.
-            tracing::debug!(
-                container = self.target.id,
-                runtime_failed = matches!(error, action::HookError::Runtime(_)),
-                "preStop hook failed"
-            );
-            context.recorder.warning(&self.reference, "FailedPreStopHook", "PreStopHook failed");
-        }
+        PreStop(Arc::new(Mutex::new(Some(Box::pin(work)))))
     }
 
+    /// Runs it to its end, or gives it up at the deadline.
+    async fn finish(&self, deadline: Instant) {
+        let mut left = self.0.lock().await;
+        if let Some(work) = left.as_mut() {
+            let _ = timeout_at(deadline, work).await;
+        }
+        *left = None;
+    }
+}
+
+impl Stopping {
     async fn signal(&self, context: &Context, deadline: Instant) {
         let mut backoff = RETRY;
         loop {
