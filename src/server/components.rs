@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use skiff_apiserver::ApiServer;
-use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData};
+use skiff_control_plane::bootstrap::{BootstrapConfig, BootstrapData, cron_jobs_follow_host_zone};
 use skiff_control_plane::etcd::etcdctl;
 use skiff_control_plane::etcd::member::{self, EtcdMember};
 use skiff_control_plane::identity::Guard;
@@ -121,7 +121,8 @@ pub(super) async fn start(
     }
     let heartbeats = LocalHeartbeats::default();
     if let Some(api) = api.clone() {
-        start_api(config, identity, pki, api.clone(), &heartbeats, stop, ports).await?;
+        start_api(config, identity, (pki, &supervisor.records), api.clone(), &heartbeats, stop, ports)
+            .await?;
         if let Some(losses) = supervisor.lost_commits.get() {
             ports.spawn(super::lost_commits::record_events(api.clone(), losses.clone(), stop.clone()));
         }
@@ -241,7 +242,7 @@ fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<P
 async fn start_api(
     config: &Config,
     identity: &ServerIdentity,
-    pki: &Arc<Pki>,
+    (pki, records): (&Arc<Pki>, &Records),
     api: Arc<ApiServer>,
     heartbeats: &LocalHeartbeats,
     stop: &Stop,
@@ -266,12 +267,15 @@ async fn start_api(
     // Controllers and add-ons would take a custom resource that is not served yet for one that is gone.
     api.wait_for_crds().await;
     ports.spawn(api.clone().publish_identity(identity.node.clone()));
+    let advice = describe::outage_advice(config.datastore.as_ref());
+    let follows_host_zone = cron_jobs_follow_host_zone(records, advice).await?;
     for component in &config.components {
         let manager = Manager::new(api.clone(), *component, &identity.node);
         let manager = manager.map_err(|error| error.to_string())?;
         let manager = manager.with_signer(Arc::new(api::CsrSigner(pki.clone())));
         let manager = manager.with_hpa_config(config.controller_manager.hpa);
         let manager = manager.with_rate_limit(config.controller_manager.rate_limit);
+        let manager = manager.with_host_time_zone(follows_host_zone);
         let args = &config.controller_manager;
         let manager = manager.with_node_lifecycle_config(args.node_lifecycle);
         let manager = manager.with_local_heartbeats(heartbeats.clone());

@@ -32,6 +32,7 @@ mod rotation;
 mod snapshots;
 mod status;
 mod tenants;
+mod time_zone;
 mod tools;
 mod traffic;
 mod upstream_components;

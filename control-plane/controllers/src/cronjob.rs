@@ -3,32 +3,38 @@
 //! Upstream: `pkg/controller/cronjob`.
 
 use std::collections::HashSet;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use chrono::{SecondsFormat, TimeZone};
+use chrono::{Local, SecondsFormat, TimeZone};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use skiff_kube::api::batch::v1::{CronJob, CronJobStatus, Job};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
 use skiff_kube::meta::ObjectMeta;
-use skiff_kube::ownership::controller_ref;
-use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, now_seconds, time};
+use skiff_kube::ownership::{controller_of, controller_ref};
+use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, now_seconds, time};
 use skiff_kubeapis::cron::{self, ScheduleError, Tz};
 
 use crate::job::{COMPLETE, FAILED, has_condition, is_finished};
 use crate::manager::ControllerContext;
 use crate::util::allowance::Allowance;
 use crate::util::controller_ref::controller_keys;
+use crate::util::requeue::requeue_within;
 
 /// More missed times than these are worth an event.
 const MANY_MISSED: usize = 100;
+/// Jobs that one reconcile looks for in the datastore.
+const MAX_LIVE_READS: usize = 100;
 const SCHEDULED_TIMESTAMP: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 const DEFAULT_SUCCESSFUL_JOBS_HISTORY_LIMIT: usize = 3;
 const DEFAULT_FAILED_JOBS_HISTORY_LIMIT: usize = 1;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(CronJobController { cron_jobs: context.lister()?, jobs: context.lister()? });
+    context.spawn(CronJobController {
+        cron_jobs: context.lister()?,
+        jobs: context.lister()?,
+        host_time_zone: context.options.host_time_zone,
+    });
     Ok(())
 }
 
@@ -36,6 +42,8 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
 enum Schedule {
     /// What validation accepts.
     Standard(cron::Schedule),
+    /// The same in the host's time zone.
+    Local(cron::Calendar),
     /// What only stored CronJobs can have: `L`, `5#2`, or 7 for Sunday.
     Extended(Box<Cron>, Tz),
 }
@@ -50,10 +58,18 @@ impl Schedule {
         })
     }
 
+    fn in_host_zone(self) -> Schedule {
+        match self {
+            Schedule::Standard(cron::Schedule::Calendar(calendar)) => Schedule::Local(calendar),
+            other => other,
+        }
+    }
+
     /// The first scheduled time after `time`; `None` if there is none.
     fn next_after(&self, time: i64) -> Option<i64> {
         match self {
             Schedule::Standard(schedule) => schedule.next_after(time),
+            Schedule::Local(calendar) => calendar.next_after_in(&Local, time),
             Schedule::Extended(cron, zone) => {
                 let local = zone.timestamp_opt(time, 0).single()?;
                 cron.find_next_occurrence(&local, false).ok().map(|next| next.timestamp())
@@ -90,6 +106,8 @@ impl Schedule {
 struct CronJobController {
     cron_jobs: Lister<CronJob>,
     jobs: Lister<Job>,
+    /// Whether a schedule that names no time zone is in the host's, and not in UTC.
+    host_time_zone: bool,
 }
 
 #[async_trait]
@@ -104,10 +122,8 @@ impl Controller for CronJobController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(cron_job) = self.cron_jobs.get_decoded(key)? else { return Ok(None) };
-        let jobs = self.jobs.controlled_by(cron_job.uid());
-        let without_spec = |job: &Cached<Job>| job.decode().map(|job| Job { spec: None, ..job });
-        let jobs = jobs.iter().map(without_spec).collect::<Result<Vec<Job>, _>>()?;
         let mut status = cron_job.status.clone().unwrap_or_default();
+        let jobs = self.jobs_of(context, &cron_job, &status).await?;
         record_job_events(context, &cron_job, &status, &jobs);
         let mut active: Vec<Job> =
             jobs.iter().filter(|job| is_scheduled(job) && !is_finished(job)).cloned().collect();
@@ -120,12 +136,39 @@ impl Controller for CronJobController {
         status.active = (!active.is_empty()).then(|| active.iter().map(Job::reference).collect());
         context.update_status(&self.cron_jobs, &cron_job, status).await?;
         // Also if no Job could be created: the finished ones may be what fills the quota.
-        self.cleanup_finished_jobs(context, &cron_job, &jobs).await?;
-        Ok(next?.map(|time| Duration::from_secs((time - now_seconds()).max(1).unsigned_abs())))
+        let cleaned = self.cleanup_finished_jobs(context, &cron_job, &jobs).await;
+        requeue_within(key, cleaned, next?.map(|time| time - now_seconds()))
     }
 }
 
 impl CronJobController {
+    /// Its Jobs, without their specs. An active one that the cache does not show yet must not be taken for missing,
+    /// or the next would start against the `concurrencyPolicy`.
+    async fn jobs_of(
+        &self,
+        context: &ReconcileContext,
+        cron_job: &CronJob,
+        status: &CronJobStatus,
+    ) -> Result<Vec<Job>, Error> {
+        let cached = self.jobs.controlled_by(cron_job.uid());
+        let without_spec = |job: Job| Job { spec: None, ..job };
+        let mut jobs =
+            cached.iter().map(|job| job.decode().map(without_spec)).collect::<Result<Vec<Job>, _>>()?;
+        let is_own =
+            |job: &Job| controller_of(&job.metadata).is_some_and(|owner| owner.uid == cron_job.uid());
+        let mut seen: HashSet<&str> = cached.iter().map(|job| job.name()).collect();
+        let unseen: Vec<&str> =
+            active_names(status).filter(|name| seen.insert(name)).take(MAX_LIVE_READS).collect();
+        for name in unseen {
+            match context.get_live(&self.jobs, &ObjectKey::new(cron_job.namespace(), name)).await {
+                Ok(job) if is_own(&job) => jobs.push(without_spec(job)),
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(jobs)
+    }
+
     /// Starts the Job that is due, if the `concurrencyPolicy` allows it; returns the next scheduled time.
     async fn run_schedule(
         &self,
@@ -136,12 +179,18 @@ impl CronJobController {
     ) -> Result<Option<i64>, Error> {
         let spec = &cron_job.spec;
         let Some((schedule, zone)) = parse_schedule(context, cron_job) else { return Ok(None) };
+        let names_zone = spec.time_zone.is_some() || spec.schedule.contains("TZ=");
+        let schedule = if self.host_time_zone && !names_zone { schedule.in_host_zone() } else { schedule };
         let last = status.last_schedule_time.as_ref().or(cron_job.metadata.creation_timestamp.as_ref());
         let (last, now) = (last.map_or(0, |time| time.0.as_second()), now_seconds());
         let earliest =
             spec.starting_deadline_seconds.map_or(last, |seconds| last.max(now.saturating_sub(seconds)));
         let due = schedule.most_recent(last, now);
         let next = schedule.next_after(due.unwrap_or(last));
+        if due.or(next).is_none() {
+            let message = format!("invalid schedule: {} : it matches no date", spec.schedule);
+            context.warning(cron_job, "InvalidSchedule", message);
+        }
         let Some(due) = due.filter(|due| *due > earliest) else { return Ok(next) };
         if schedule.has_missed_many(earliest, now) {
             let advice = "Set or decrease .spec.startingDeadlineSeconds or check clock skew";
@@ -161,10 +210,8 @@ impl CronJobController {
                 return Ok(next);
             }
             Some("Replace") => {
-                while let Some(job) = active.last() {
-                    self.delete_job(context, cron_job, job).await?;
-                    active.pop();
-                }
+                self.delete_jobs(context, cron_job, active.iter().collect()).await?;
+                active.clear();
             }
             _ => {}
         }
@@ -190,6 +237,7 @@ impl CronJobController {
                 Ok(Some(job))
             }
             Err(error) if error.is_already_exists() => Ok(None),
+            Err(error) if error.is_namespace_terminating() => Err(error),
             Err(error) => {
                 context.warning(cron_job, "FailedCreate", format!("Error creating job: {error}"));
                 Err(error)
@@ -204,6 +252,7 @@ impl CronJobController {
         cron_job: &CronJob,
         jobs: &[Job],
     ) -> Result<(), Error> {
+        let mut surplus = Vec::new();
         for (condition, limit, default) in [
             (COMPLETE, cron_job.spec.successful_jobs_history_limit, DEFAULT_SUCCESSFUL_JOBS_HISTORY_LIMIT),
             (FAILED, cron_job.spec.failed_jobs_history_limit, DEFAULT_FAILED_JOBS_HISTORY_LIMIT),
@@ -214,23 +263,37 @@ impl CronJobController {
                 let start = job.status.as_ref().and_then(|status| status.start_time.as_ref());
                 (start.is_none(), start, job.name())
             });
-            for job in &finished[..finished.len().saturating_sub(limit)] {
-                self.delete_job(context, cron_job, job).await?;
-            }
+            finished.truncate(finished.len().saturating_sub(limit));
+            surplus.append(&mut finished);
         }
-        Ok(())
+        self.delete_jobs(context, cron_job, surplus).await
     }
 
-    async fn delete_job(
+    /// Tries each, and returns the first error.
+    async fn delete_jobs(
         &self,
         context: &ReconcileContext,
         cron_job: &CronJob,
-        job: &Job,
+        mut jobs: Vec<&Job>,
     ) -> Result<(), Error> {
-        context.delete(&self.jobs, &job.key(), &delete_options(job.uid())).await?;
-        context.normal(cron_job, "SuccessfulDelete", format!("Deleted job {}", job.name()));
-        Ok(())
+        jobs.retain(|job| !job.is_deleting());
+        let mut result = Ok(());
+        for job in jobs {
+            let deleted = context.delete(&self.jobs, &job.key(), &delete_options(job.uid())).await;
+            match &deleted {
+                Ok(()) => context.normal(cron_job, "SuccessfulDelete", format!("Deleted job {}", job.name())),
+                Err(error) => {
+                    context.warning(cron_job, "FailedDelete", format!("Error deleting job: {error}"))
+                }
+            }
+            result = result.and(deleted);
+        }
+        result
     }
+}
+
+fn active_names(status: &CronJobStatus) -> impl Iterator<Item = &str> {
+    status.active.iter().flatten().filter_map(|job| job.name.as_deref()).filter(|name| !name.is_empty())
 }
 
 /// Whether the controller created the Job. One from `kubectl create job --from` has the CronJob as its owner too,
@@ -241,8 +304,7 @@ fn is_scheduled(job: &Job) -> bool {
 
 /// Reports how the Jobs differ from `status.active`.
 fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &CronJobStatus, jobs: &[Job]) {
-    let listed = || status.active.iter().flatten().filter_map(|job| job.name.as_deref());
-    let mut missing: HashSet<&str> = listed().collect();
+    let mut missing: HashSet<&str> = active_names(status).collect();
     for job in jobs {
         let (name, was_active) = (job.name(), missing.remove(job.name()));
         match [COMPLETE, FAILED].into_iter().find(|condition| has_condition(job, condition)) {
@@ -257,7 +319,7 @@ fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &Cr
             _ => {}
         }
     }
-    for name in listed().filter(|name| missing.contains(name)) {
+    for name in active_names(status).filter(|name| missing.contains(name)) {
         context.normal(cron_job, "MissingJob", format!("Active job went missing: {name}"));
     }
 }

@@ -81,6 +81,7 @@ pub(crate) struct Options {
     pub(crate) node_lifecycle: NodeLifecycleConfig,
     pub(crate) local_heartbeats: LocalHeartbeats,
     pub(crate) force_detach_on_timeout: bool,
+    pub(crate) host_time_zone: bool,
     pub(crate) cluster_cidrs: Option<PodNetworks>,
     pub(crate) terminated_pod_gc_threshold: usize,
     pub(crate) rate_limit: RateLimit,
@@ -144,6 +145,7 @@ impl Manager {
             node_lifecycle: NodeLifecycleConfig::default(),
             local_heartbeats: LocalHeartbeats::default(),
             force_detach_on_timeout: true,
+            host_time_zone: false,
             cluster_cidrs: None,
             terminated_pod_gc_threshold: TERMINATED_POD_GC_THRESHOLD,
             rate_limit: RateLimit::default(),
@@ -191,6 +193,14 @@ impl Manager {
     #[must_use]
     pub fn with_force_detach_on_timeout(mut self, enabled: bool) -> Manager {
         self.options.force_detach_on_timeout = enabled;
+        self
+    }
+
+    /// Sets whether a CronJob without a `timeZone` follows the host's instead of UTC.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_host_time_zone(mut self, enabled: bool) -> Manager {
+        self.options.host_time_zone = enabled;
         self
     }
 

@@ -6,6 +6,7 @@
 
 pub mod bundle;
 pub mod ca_rotation;
+mod host_zone;
 mod k3s;
 mod recover;
 mod rotate;
@@ -17,6 +18,7 @@ use sha2::{Digest, Sha256};
 use skiff_store::{ApiError, Error};
 
 pub use bundle::Bundle;
+pub use host_zone::cron_jobs_follow_host_zone;
 pub use k3s::{K3S_DATASTORE, is_k3s};
 pub use recover::{Recovered, has_secrets, is_ours, past_secrets, recover};
 pub(crate) use rotate::change;
@@ -150,10 +152,11 @@ async fn initialize(
     let key = seal_key(pki)?;
     let sealed = bundle.seal(&secrets.server).await.map_err(refused)?;
     // The second key does not depend on the token, so exactly one server wins.
-    let changes = [
+    let mut changes = vec![
         Change::Create(key_of(&secrets.server), sealed),
         Change::Create(secrets::KEY.to_owned(), secrets.sealed(&key).map_err(refused)?),
     ];
+    changes.extend(host_zone::mark_if_new(records).await?);
     if !records.change(&changes).await? {
         if records.list(PREFIX).await?.is_empty() {
             return Err(refused(format!(
@@ -175,7 +178,11 @@ async fn initialize(
 pub fn initial_records(pki: &Pki, secrets: &Secrets) -> Result<Vec<(String, Bytes)>, String> {
     let bundle = seal::seal(&secrets.server, &Bundle::of(pki, secrets)?.text()?)?;
     let current = secrets.sealed(&seal_key(pki).map_err(|error| error.to_string())?)?;
-    Ok(vec![(key_of(&secrets.server), bundle.into()), (secrets::KEY.to_owned(), current)])
+    Ok(vec![
+        (key_of(&secrets.server), bundle.into()),
+        (secrets::KEY.to_owned(), current),
+        host_zone::record(),
+    ])
 }
 
 /// A later start: decrypts the stored bundle with the token, or finds the current token with this server's CA

@@ -115,16 +115,18 @@ impl Schedule {
     pub fn next_after(&self, time: i64) -> Option<i64> {
         match self {
             Schedule::Every(seconds) => time.checked_add(*seconds),
-            Schedule::Calendar(calendar) => calendar.next_after(time),
+            Schedule::Calendar(calendar) => calendar.next_after_in(&calendar.zone, time),
         }
     }
 }
 
 impl Calendar {
+    /// Its first time after `time`, in `zone` instead of its own.
+    ///
     /// It advances in Unix time, so a local time that daylight saving skips never comes, and one that it repeats
     /// comes twice.
-    fn next_after(&self, time: i64) -> Option<i64> {
-        let local = |time| self.zone.timestamp_opt(time, 0).single();
+    pub fn next_after_in(&self, zone: &impl TimeZone, time: i64) -> Option<i64> {
+        let local = |time| zone.timestamp_opt(time, 0).single();
         let start = local(time)?;
         let mut time = time + 60 - i64::from(start.second());
         loop {
