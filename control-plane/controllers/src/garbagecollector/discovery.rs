@@ -2,7 +2,7 @@
 //!
 //! Upstream: `Sync` and `GetDeletableResources` in `pkg/controller/garbagecollector`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,10 +69,9 @@ fn is_available(api_service: &Cached<Value>) -> Option<bool> {
     Some(conditions.iter().any(|condition| condition.type_ == "Available" && condition.status == "True"))
 }
 
-/// Each resource in one of its versions.
-fn distinct(found: &BTreeMap<ObjectKey, Resources>) -> Resources {
-    let mut seen = HashSet::new();
-    found.values().flatten().filter(|resource| seen.insert(resource.qualified_name())).cloned().collect()
+/// Each resource in all its versions.
+fn all(found: &BTreeMap<ObjectKey, Resources>) -> Resources {
+    found.values().flatten().cloned().collect()
 }
 
 impl Discovery {
@@ -87,12 +86,12 @@ impl Discovery {
 
     pub(super) async fn resources(&self) -> Result<Resources, Error> {
         self.api_services.wait_for_sync().await?;
-        Ok(distinct(&self.found.borrow()))
+        Ok(all(&self.found.borrow()))
     }
 
     /// Waits until the resources are no longer these.
     pub(super) async fn changed(&self, resources: &[Arc<ApiResource>]) {
-        drop(self.found.subscribe().wait_for(|found| distinct(found) != resources).await);
+        drop(self.found.subscribe().wait_for(|found| all(found) != resources).await);
     }
 
     /// Whether these are the resources of all available APIServices.
@@ -100,7 +99,7 @@ impl Discovery {
         let found = self.found.borrow();
         let is_missing =
             |one: &Cached<Value>| !found.contains_key(&one.key()) && is_available(one) == Some(true);
-        distinct(&found) == resources && !self.api_services.all().iter().any(is_missing)
+        all(&found) == resources && !self.api_services.all().iter().any(is_missing)
     }
 }
 

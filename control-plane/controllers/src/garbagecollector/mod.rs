@@ -12,7 +12,7 @@ mod monitor;
 use std::collections::HashSet;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -20,16 +20,15 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::meta::{DeleteOptions, OwnerReference, Preconditions};
-use skiff_kube::metadata::{Metadata, PartialObjectMetadata};
+use skiff_kube::metadata::{Metadata, MetadataEvent, PartialObjectMetadata};
 use skiff_kube::recovery::recover;
 use skiff_kube::workqueue::Queue;
 use skiff_kube::{Backoff, Error, Loopback, ObjectKey, Patch};
 use skiff_kubeapis::ownership::{self, FOREGROUND, Graph, ORPHAN, Propagation};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::discovery::{Discovery, deletable_resources};
-use self::monitor::Update;
+use self::monitor::Monitors;
 use crate::manager::ControllerContext;
 
 /// Objects that are processed at a time.
@@ -42,8 +41,6 @@ const RELIST_DELAY: Duration = Duration::from_secs(1);
 const CONFLICT_RETRIES: usize = 16;
 /// How long after a start an owner waits for its dependents in aggregated APIs to be listed.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
-/// Updates that the monitors may be ahead of the graph.
-const MAX_PENDING_UPDATES: usize = 256;
 
 type Node = ownership::Node<Arc<ApiResource>>;
 
@@ -55,8 +52,9 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
 }
 
 async fn run(client: Arc<dyn Loopback>, discovery: Discovery) {
+    let (mut monitors, started) = (Monitors::new(client.clone()), Instant::now());
     loop {
-        match recover(list_and_watch(&*client, &discovery)).await {
+        match recover(list_and_watch(&*client, &discovery, &mut monitors, started)).await {
             Ok(()) => tracing::debug!("served resources changed; resyncing the garbage collector"),
             Err(error) => {
                 tracing::warn!(%error, "garbage collector watch failed; relisting");
@@ -67,25 +65,29 @@ async fn run(client: Arc<dyn Loopback>, discovery: Discovery) {
 }
 
 /// Collects garbage until the served resources change.
-async fn list_and_watch(client: &dyn Loopback, discovery: &Discovery) -> Result<(), Error> {
+async fn list_and_watch(
+    client: &dyn Loopback,
+    discovery: &Discovery,
+    monitors: &mut Monitors,
+    started: Instant,
+) -> Result<(), Error> {
     let (mut watch, mut graph) = (client.watch_metadata(), Graph::default());
     while let Some(page) = watch.next_page().await? {
         page.into_iter().for_each(|event| drop(graph.apply(event)));
     }
+    let aggregated = &discovery.resources().await?;
+    monitors.sync(aggregated);
+    monitors.replay(|event| drop(apply_aggregated(&mut graph, event)));
     let mut queue = Queue::new(RETRY);
     graph.pending().into_iter().for_each(|uid| queue.add(uid));
-    let aggregated = &discovery.resources().await?;
-    let (sender, mut updates) = mpsc::channel(MAX_PENDING_UPDATES);
-    let mut monitors: FuturesUnordered<_> =
-        aggregated.iter().map(|resource| monitor::run(client, resource.clone(), sender.clone())).collect();
     let mut rediscovered = pin!(discovery.changed(aggregated));
     let collector = &GarbageCollector {
         client,
         graph: Mutex::new(graph),
         discovery,
         aggregated,
-        unsynced: aggregated.len().into(),
-        started: Instant::now(),
+        monitors_synced: monitors.have_synced().into(),
+        started,
     };
     let mut workers = FuturesUnordered::new();
     loop {
@@ -101,8 +103,12 @@ async fn list_and_watch(client: &dyn Loopback, discovery: &Discovery) -> Result<
                 let mut graph = collector.graph.lock();
                 changes.into_iter().flat_map(|event| graph.apply(event)).for_each(|uid| queue.add(uid));
             }
-            Some(update) = updates.recv() => collector.apply(update).into_iter().for_each(|uid| queue.add(uid)),
-            Some(never) = monitors.next() => match never {},
+            update = monitors.next_update() => match update {
+                Some(event) => {
+                    apply_aggregated(&mut collector.graph.lock(), event).into_iter().for_each(|uid| queue.add(uid));
+                }
+                None => collector.monitors_synced.store(monitors.have_synced(), Ordering::Relaxed),
+            },
             () = &mut rediscovered => return Ok(()),
             Some((result, uid)) = workers.next(), if !workers.is_empty() => match result {
                 Ok(()) => queue.succeeded(uid, None, Instant::now()),
@@ -120,10 +126,9 @@ struct GarbageCollector<'a> {
     client: &'a dyn Loopback,
     graph: Mutex<Graph<Arc<ApiResource>>>,
     discovery: &'a Discovery,
-    /// The resources that have a monitor.
+    /// The resources of aggregated APIs, in all their versions.
     aggregated: &'a [Arc<ApiResource>],
-    /// How many of them have not been listed yet.
-    unsynced: AtomicUsize,
+    monitors_synced: AtomicBool,
     started: Instant,
 }
 
@@ -153,26 +158,17 @@ fn list_patch<T: Clone + PartialEq + serde::Serialize>(
     (new != old).then(|| json!({ field: (!new.is_empty()).then_some(new) }))
 }
 
-impl GarbageCollector<'_> {
-    /// Returns the objects to process.
-    fn apply(&self, update: Update) -> Vec<ownership::Uid> {
-        let Update::Object(event) = update else {
-            self.unsynced.fetch_sub(1, Ordering::Relaxed);
-            return Vec::new();
-        };
-        let mut graph = self.graph.lock();
-        // An aggregated API may show an object of another resource, with its UID.
-        let known = event.metadata.as_ref().and_then(|metadata| graph.get(&metadata.uid));
-        if known.is_some_and(|known| known.resource != event.resource) {
-            Vec::new()
-        } else {
-            graph.apply(*event)
-        }
-    }
+/// Applies a monitor's event; returns the objects to process.
+fn apply_aggregated(graph: &mut Graph<Arc<ApiResource>>, event: MetadataEvent) -> Vec<ownership::Uid> {
+    // An aggregated API may show an object of another resource, with its UID.
+    let known = event.metadata.as_ref().and_then(|metadata| graph.get(&metadata.uid));
+    if known.is_some_and(|known| known.resource != event.resource) { Vec::new() } else { graph.apply(event) }
+}
 
+impl GarbageCollector<'_> {
     fn has_synced(&self) -> bool {
         self.started.elapsed() >= SYNC_TIMEOUT
-            || self.unsynced.load(Ordering::Relaxed) == 0 && self.discovery.is_complete(self.aggregated)
+            || self.monitors_synced.load(Ordering::Relaxed) && self.discovery.is_complete(self.aggregated)
     }
 
     async fn process(&self, uid: &str) -> Result<(), Error> {
@@ -283,9 +279,10 @@ impl GarbageCollector<'_> {
 
     /// Whether an owner that is not in the graph, which may lag, is absent from its API too.
     async fn is_dangling(&self, owner: &OwnerReference, dependent: &Node) -> Result<bool, Error> {
-        let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
-        let aggregated =
-            self.aggregated.iter().find(|resource| resource.group == group && resource.kind == owner.kind);
+        let aggregated = self
+            .aggregated
+            .iter()
+            .find(|resource| resource.kind == owner.kind && resource.api_version() == owner.api_version);
         let local = self.client.resource_for_kind(&owner.api_version, &owner.kind);
         let Some(resource) = local.as_ref().or(aggregated.map(Arc::as_ref)) else {
             tracing::debug!(kind = owner.kind, "the owner's kind is not served; its dependent is kept");

@@ -2,7 +2,7 @@
 //!
 //! Upstream: the monitors of the `GraphBuilder` in `pkg/controller/garbagecollector`.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,10 @@ use serde::Deserialize;
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::meta::ListMeta;
 use skiff_kube::metadata::{Metadata, MetadataEvent, PartialObjectMetadata};
+use skiff_kube::recovery::recover;
 use skiff_kube::{Backoff, Error, Loopback, Request, escape};
 use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 const PAGE_SIZE: usize = 250;
@@ -24,11 +26,95 @@ const MAX_EVENT_BYTES: usize = 32 << 20;
 const WATCH_TIMEOUT: Duration = Duration::from_secs(300);
 const REWATCH_DELAY: Duration = Duration::from_secs(1);
 const RELIST: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// Updates that the monitors may be ahead of the graph.
+const MAX_PENDING_UPDATES: usize = 256;
 
-pub(super) enum Update {
+enum Update {
     Object(Box<MetadataEvent>),
     /// Follows the objects of a monitor's first list.
-    Synced,
+    Synced(Arc<ApiResource>),
+}
+
+/// The monitors and what they have seen. They outlive a graph: a new one must know the dependents in an API that is
+/// down, or they would be deleted instead of orphaned.
+pub(super) struct Monitors {
+    client: Arc<dyn Loopback>,
+    running: Vec<Running>,
+    sender: mpsc::Sender<Update>,
+    updates: mpsc::Receiver<Update>,
+}
+
+struct Running {
+    /// Its address tells this monitor's updates from those of a stopped one.
+    resource: Arc<ApiResource>,
+    objects: HashMap<Box<str>, Metadata>,
+    has_synced: bool,
+    task: AbortHandle,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Monitors {
+    pub(super) fn new(client: Arc<dyn Loopback>) -> Monitors {
+        let (sender, updates) = mpsc::channel(MAX_PENDING_UPDATES);
+        Monitors { client, running: Vec::new(), sender, updates }
+    }
+
+    /// Monitors these resources and no others, each in one of its versions.
+    pub(super) fn sync(&mut self, resources: &[Arc<ApiResource>]) {
+        self.running.retain(|monitor| resources.contains(&monitor.resource));
+        let mut names: HashSet<_> =
+            self.running.iter().map(|monitor| monitor.resource.qualified_name()).collect();
+        for resource in resources.iter().filter(|resource| names.insert(resource.qualified_name())) {
+            let resource = Arc::new(ApiResource::clone(resource));
+            let task =
+                tokio::spawn(run(self.client.clone(), resource.clone(), self.sender.clone())).abort_handle();
+            self.running.push(Running { resource, objects: HashMap::new(), has_synced: false, task });
+        }
+    }
+
+    pub(super) fn have_synced(&self) -> bool {
+        self.running.iter().all(|monitor| monitor.has_synced)
+    }
+
+    /// Reports again the objects that exist.
+    pub(super) fn replay(&self, mut report: impl FnMut(MetadataEvent)) {
+        for Running { resource, objects, .. } in &self.running {
+            for (key, metadata) in objects {
+                report(MetadataEvent {
+                    key: key.clone(),
+                    resource: resource.clone(),
+                    metadata: Some(metadata.clone()),
+                });
+            }
+        }
+    }
+
+    /// Waits for an update; returns its event, if it has one. It is cancel safe.
+    pub(super) async fn next_update(&mut self) -> Option<MetadataEvent> {
+        match self.updates.recv().await? {
+            Update::Synced(resource) => {
+                self.find(&resource)?.has_synced = true;
+                None
+            }
+            Update::Object(event) => {
+                let objects = &mut self.find(&event.resource)?.objects;
+                match &event.metadata {
+                    Some(metadata) => objects.insert(event.key.clone(), metadata.clone()),
+                    None => objects.remove(&event.key),
+                };
+                Some(*event)
+            }
+        }
+    }
+
+    fn find(&mut self, resource: &Arc<ApiResource>) -> Option<&mut Running> {
+        self.running.iter_mut().find(|monitor| Arc::ptr_eq(&monitor.resource, resource))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -54,8 +140,8 @@ struct Event {
     object: PartialObjectMetadata,
 }
 
-struct Monitor<'a> {
-    client: &'a dyn Loopback,
+struct Monitor {
+    client: Arc<dyn Loopback>,
     resource: Arc<ApiResource>,
     updates: mpsc::Sender<Update>,
     path: String,
@@ -64,8 +150,8 @@ struct Monitor<'a> {
     has_synced: bool,
 }
 
-pub(super) async fn run(
-    client: &dyn Loopback,
+async fn run(
+    client: Arc<dyn Loopback>,
     resource: Arc<ApiResource>,
     updates: mpsc::Sender<Update>,
 ) -> Infallible {
@@ -73,17 +159,17 @@ pub(super) async fn run(
     let mut monitor = Monitor { client, resource, updates, path, known: HashSet::new(), has_synced: false };
     let mut backoff = RELIST;
     loop {
-        let Err(error) = monitor.list_and_watch(&mut backoff).await;
+        let Err(error) = recover(monitor.list_and_watch(&mut backoff)).await;
         tracing::warn!(path = monitor.path, %error, "garbage collector watch of an aggregated API failed; relisting");
         sleep(backoff.delay()).await;
     }
 }
 
-impl Monitor<'_> {
+impl Monitor {
     async fn list_and_watch(&mut self, backoff: &mut Backoff) -> Result<Infallible, Error> {
         let mut version = self.list().await?;
         if !std::mem::replace(&mut self.has_synced, true) {
-            self.send(Update::Synced).await;
+            self.send(Update::Synced(self.resource.clone())).await;
         }
         loop {
             let overdue = |_| Error::Transport("the watch outlived its timeout".to_owned());
@@ -165,7 +251,7 @@ impl Monitor<'_> {
     }
 
     async fn send(&self, update: Update) {
-        // The monitors are dropped with their receiver.
+        // The monitors are stopped with their receiver.
         let _ = self.updates.send(update).await;
     }
 }

@@ -1,6 +1,7 @@
 //! Garbage collection across an aggregated API, which a second cluster stands for.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,17 +12,46 @@ use skiff_kube::cache::WatchCache;
 use skiff_kube::dynamic::ApiResource;
 use skiff_kube::metadata::MetadataWatch;
 use skiff_kube::{ByteStream, Client, Error, Loopback, LoopbackServer, Request, Written};
+use tokio::sync::watch;
 
 use crate::cluster::{Cluster, condition, controlled_by};
+
+const NEW_GRAPH: &str = "a metadata watch";
 
 struct Aggregator {
     local: Arc<dyn Loopback>,
     backend: Arc<dyn Loopback>,
+    /// Whether new requests to the backend get 404.
+    is_down: AtomicBool,
+    /// What was asked for meanwhile.
+    seen_while_down: watch::Sender<Vec<String>>,
 }
 
 impl Aggregator {
+    fn manage(cluster: &Cluster, backend: &Cluster) -> Arc<Aggregator> {
+        let client = |cluster: &Cluster| cluster.server.clone().loopback("system:admin", "tests");
+        let aggregator = Arc::new(Aggregator {
+            local: client(cluster),
+            backend: client(backend),
+            is_down: false.into(),
+            seen_while_down: watch::Sender::new(Vec::new()),
+        });
+        cluster.manage_through(&aggregator, "a", |manager| manager);
+        aggregator
+    }
+
     fn route(&self, path: &str) -> &dyn Loopback {
+        if self.is_down.load(Ordering::Relaxed) {
+            self.seen_while_down.send_modify(|seen| seen.push(path.to_owned()));
+            return &*self.local;
+        }
         if path.starts_with("/apis/example.com/") { &*self.backend } else { &*self.local }
+    }
+
+    async fn until_seen(&self, part: &str, times: usize) {
+        let mut seen = self.seen_while_down.subscribe();
+        let wait = seen.wait_for(|seen| seen.iter().filter(|path| path.contains(part)).count() >= times);
+        drop(tokio::time::timeout(Duration::from_secs(120), wait).await.expect(part).unwrap());
     }
 }
 
@@ -53,7 +83,7 @@ impl Loopback for Aggregator {
     }
 
     fn watch_metadata(&self) -> Box<dyn MetadataWatch> {
-        self.local.watch_metadata()
+        self.route(NEW_GRAPH).watch_metadata()
     }
 
     fn resource(&self, group: &str, plural: &str) -> Option<ApiResource> {
@@ -103,9 +133,7 @@ async fn aggregated_objects_are_owners_and_dependents() {
     let kept = thing("kept", &map("parent", None).await).await;
     map("kept", Some(&kept)).await;
     cluster.delete(("", "configmaps", "parent"), Propagation::Orphan).await;
-    let client = |cluster: &Cluster| cluster.server.clone().loopback("system:admin", "tests");
-    let aggregator = Arc::new(Aggregator { local: client(&cluster), backend: client(&backend) });
-    cluster.manage_through(&aggregator, "a", |manager| manager);
+    Aggregator::manage(&cluster, &backend);
     backend
         .until(("example.com", "things", "kept"), |thing| thing["metadata"]["ownerReferences"].is_null())
         .await;
@@ -119,4 +147,48 @@ async fn aggregated_objects_are_owners_and_dependents() {
         cluster.until_gone(("", "configmaps", "root")).await;
     }
     cluster.client.get(&cluster.target(("", "configmaps", "kept"))).await.unwrap();
+}
+
+#[tokio::test]
+async fn nothing_is_collected_for_an_outage_or_an_unserved_version() {
+    let (cluster, backend) = (Cluster::idle().await, Cluster::idle().await);
+    backend.define_things().await;
+    register(&cluster).await;
+    let absent = |api_version: &str| json!([{ "apiVersion": api_version, "kind": "Thing", "name": "absent", "uid": "u" }]);
+    let map = async |name: &str, owners: Value| {
+        cluster
+            .create("", "configmaps", json!({ "metadata": { "name": name, "ownerReferences": owners } }))
+            .await
+    };
+    map("unserved", absent("example.com/v2")).await;
+    let parent = map("parent", Value::Null).await;
+    for (name, owners) in [("kept", controlled_by(&parent)), ("listed-last", absent("example.com/v1"))] {
+        let metadata = json!({ "name": name, "ownerReferences": owners });
+        let thing = json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata });
+        backend.create("example.com", "things", thing).await;
+    }
+    let aggregator = Aggregator::manage(&cluster, &backend);
+    backend.until_gone(("example.com", "things", "listed-last")).await;
+
+    aggregator.is_down.store(true, Ordering::Relaxed);
+    let (group, plural) = ("apiextensions.k8s.io", "customresourcedefinitions");
+    let mut crd = backend.client.get(&backend.target((group, plural, "things.example.com"))).await.unwrap();
+    crd["spec"]["group"] = json!("example.org");
+    cluster
+        .create(group, plural, json!({ "metadata": { "name": "things.example.org" }, "spec": crd["spec"] }))
+        .await;
+    aggregator.until_seen(NEW_GRAPH, 1).await;
+    map("dangling", absent("example.com/v1")).await;
+    cluster.delete(("", "configmaps", "parent"), Propagation::Orphan).await;
+    for (asked, waiting) in [("things/kept", "parent"), ("things/absent", "dangling")] {
+        aggregator.until_seen(asked, 2).await;
+        cluster.client.get(&cluster.target(("", "configmaps", waiting))).await.unwrap();
+    }
+
+    aggregator.is_down.store(false, Ordering::Relaxed);
+    cluster.until_gone(("", "configmaps", "parent")).await;
+    cluster.until_gone(("", "configmaps", "dangling")).await;
+    let kept = backend.client.get(&backend.target(("example.com", "things", "kept"))).await.unwrap();
+    assert!(kept["metadata"]["ownerReferences"].is_null());
+    cluster.client.get(&cluster.target(("", "configmaps", "unserved"))).await.unwrap();
 }
