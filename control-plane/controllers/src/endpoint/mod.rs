@@ -193,8 +193,10 @@ impl EndpointSliceController {
                 context.warning(service, "FailedToUpdateEndpointSlices", message);
             }
         };
-        let mut backends = backends::of(service, pods, family).inspect_err(report)?;
-        backends.retain(|backend| publishes_not_ready(service) || self.has_node(backend));
+        let (mut backends, mut without_node): (Vec<_>, Vec<_>) = backends::of(service, pods, family)
+            .inspect_err(report)?
+            .into_iter()
+            .partition(|backend| publishes_not_ready(service) || self.has_node(backend));
         if topology::is_enabled(service) {
             let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
             context.report_scan(nodes.len());
@@ -203,16 +205,19 @@ impl EndpointSliceController {
                 self.report_hints(context, service, hinted);
             }
         }
-        let backends = self.with_dns_nodes(service, family, backends);
+        let mut backends = self.with_dns_nodes(service, family, backends);
         context.report_scan(pods.len().max(backends.len()));
         let zones = |node: &str| self.zone(node);
         let result = endpointslice::reconcile(context, &self.slices, service, family, &backends, &zones)
             .await
             .inspect_err(report);
-        match is_primary {
-            true => result.and(endpoints::reconcile(context, &self.endpoints, service, &backends).await),
-            false => result,
+        if !is_primary {
+            return result;
         }
+        // Endpoints do not depend on nodes.
+        backends.append(&mut without_node);
+        backends.sort_by(|one, other| one.address.cmp(&other.address));
+        result.and(endpoints::reconcile(context, &self.endpoints, service, &backends).await)
     }
 
     fn zone(&self, node: &str) -> Option<String> {

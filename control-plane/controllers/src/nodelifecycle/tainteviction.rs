@@ -1,8 +1,8 @@
 //! Deletes the pods that do not, or no longer, tolerate the NoExecute taints of their node.
 //!
 //! A toleration counts from when this controller saw the pod under a taint, not from `timeAdded`: while no server ran,
-//! the node could not have reported that it is ready again. Other taints can bring an eviction forward or cancel it,
-//! but never put it off.
+//! the node could not have reported that it is ready again. A scheduled eviction keeps its time, unless a taint is
+//! not tolerated at all, or none is left that is tolerated for a limited time.
 //!
 //! Upstream: `pkg/controller/tainteviction`.
 
@@ -94,16 +94,17 @@ impl TaintEvictionController {
     fn schedule(&self, context: &ReconcileContext, pod: &Pod) -> Option<Duration> {
         let (key, spec, now) = (pod.key(), skiff_kube::pod::spec(pod), Instant::now());
         let node = self.nodes.get(&ObjectKey::new("", spec.node_name.as_deref().unwrap_or_default()));
-        let tolerated = toleration_time(
-            spec.tolerations.as_deref().unwrap_or_default(),
-            &no_execute_taints(node.as_ref()),
-        );
+        let (tolerations, taints) =
+            (spec.tolerations.as_deref().unwrap_or_default(), no_execute_taints(node.as_ref()));
+        let tolerated = toleration_time(tolerations, &taints);
         let before = self.scheduled.lock().remove(&key).filter(|eviction| eviction.uid == pod.uid());
         if tolerated.is_none() && before.is_some() {
             context.normal(pod, EVENT_REASON, format!("Cancelling deletion of Pod {key}"));
         }
-        let latest = now + tolerated?;
-        let due = before.map_or(latest, |eviction| eviction.due.min(latest));
+        let tolerates_all =
+            taints.iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)));
+        let from_now = now + tolerated?;
+        let due = before.filter(|_| tolerates_all).map_or(from_now, |eviction| eviction.due);
         self.scheduled.lock().insert(key, Eviction { uid: pod.uid().to_owned(), due });
         Some(due.saturating_duration_since(now))
     }

@@ -82,6 +82,26 @@ async fn a_node_that_alternates_between_not_ready_and_unknown_loses_its_pods() {
 }
 
 #[tokio::test]
+async fn only_an_untolerated_taint_brings_an_eviction_forward() {
+    let cluster = Cluster::start().await;
+    let toleration = |key: &str, seconds: Option<i64>| json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds });
+    for (name, first, second) in [("patient", Some(3600), 0), ("first", Some(1), 0), ("second", None, 1)] {
+        let mut pod = pod(name, "web", "i");
+        pod["spec"]["tolerations"] = json!([toleration("first", first), toleration("second", Some(second))]);
+        run(&cluster, pod).await;
+    }
+    // Each taint evicts the pod of its name.
+    for key in ["first", "second", "patient"] {
+        let patient = cluster.client.get(&cluster.target(("", "pods", "patient"))).await.unwrap();
+        assert!(condition(&patient, "DisruptionTarget").is_null(), "before the taint {key}");
+        cluster
+            .edit(NODE, move |node| node["spec"]["taints"] = json!([{ "key": key, "effect": "NoExecute" }]))
+            .await;
+        cluster.until_gone(("", "pods", key)).await;
+    }
+}
+
+#[tokio::test]
 async fn an_eviction_is_cancelled_with_its_taint() {
     let (cluster, mut patient) = (Cluster::start().await, pod("a", "web", "i"));
     patient["spec"]["tolerations"] =
@@ -107,6 +127,8 @@ async fn endpoints_leave_with_their_node_and_terminating_ones_do_not_serve_on_a_
     until_slice(&cluster, "web", |slice| state(slice, "ready") == Some(true)).await;
     cluster.delete(NODE, Propagation::Background).await;
     until_slice(&cluster, "web", |slice| slice["endpoints"][0].is_null()).await;
+    expose(&cluster, "late", false).await;
+    cluster.until(("", "endpoints", "late"), |all| all["subsets"][0]["addresses"][0].is_object()).await;
     expose(&cluster, "peers", true).await;
     until_slice(&cluster, "peers", |slice| state(slice, "ready") == Some(true)).await;
     cluster.add_node("n1").await;
