@@ -93,10 +93,10 @@ impl Controller for DaemonSetController {
         let mut pod = pod_from_template(&spec.template, &set);
         let labels = pod.metadata.labels.get_or_insert_default();
         labels.insert(CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
-        if let Some(generation) =
-            set.annotation(TEMPLATE_GENERATION).and_then(|text| text.parse::<u64>().ok())
-        {
-            labels.insert(POD_TEMPLATE_GENERATION.to_owned(), generation.to_string());
+        let generation =
+            set.annotation(TEMPLATE_GENERATION).and_then(|text| Some(text.parse::<u64>().ok()?.to_string()));
+        if let Some(generation) = &generation {
+            labels.insert(POD_TEMPLATE_GENERATION.to_owned(), generation.clone());
         }
         let pod_spec = pod.spec.get_or_insert_default();
         add_daemon_tolerations(pod_spec);
@@ -104,8 +104,14 @@ impl Controller for DaemonSetController {
         context.report_scan(nodes.len());
         let pods = PodSummary::all(&manager.claim(&self.pods).await?)?;
         let min_ready_seconds = spec.min_ready_seconds.unwrap_or(0).into();
-        let state =
-            DaemonSetState { nodes, pods: by_node(&pods), min_ready_seconds, now: now_seconds(), hash };
+        let state = DaemonSetState {
+            nodes,
+            pods: by_node(&pods),
+            min_ready_seconds,
+            now: now_seconds(),
+            hash,
+            generation,
+        };
 
         let (plan, backoff) = self.plan(&set, spec, &state);
         let synced = self.sync_nodes(context, &set, &pod, plan).await;

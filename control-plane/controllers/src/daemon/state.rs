@@ -8,6 +8,7 @@ use skiff_kube::Cached;
 use skiff_kube::api::apps::v1::{DaemonSet, DaemonSetStatus};
 use skiff_kube::core::Node;
 
+use super::POD_TEMPLATE_GENERATION;
 use super::placement::Placement;
 use crate::history::CONTROLLER_REVISION_HASH;
 use crate::util::nonzero;
@@ -22,6 +23,8 @@ pub(super) struct DaemonSetState<'a> {
     pub(super) now: i64,
     /// The hash of the DaemonSet's template.
     pub(super) hash: &'a str,
+    /// The generation of that template.
+    pub(super) generation: Option<String>,
 }
 
 /// What to do next.
@@ -51,8 +54,11 @@ impl DaemonSetState<'_> {
         pod.is_available(self.min_ready_seconds, self.now)
     }
 
+    /// An upgrade of Kubernetes can give an unchanged template a new revision, and leaves the pods their old hash.
     fn is_updated(&self, pod: &PodSummary) -> bool {
         pod.cached.label(CONTROLLER_REVISION_HASH) == Some(self.hash)
+            || self.generation.is_some()
+                && pod.cached.label(POD_TEMPLATE_GENERATION) == self.generation.as_deref()
     }
 
     /// The nodes that should run a pod.

@@ -116,19 +116,21 @@ impl StatefulPodControl<'_> {
         pod: &PodSummary,
         fate: Fate,
     ) -> Result<(), Error> {
-        let condemned = match fate {
-            Fate::Stays => false,
-            // What the scale-down began before it was held is not undone.
-            Fate::Held => self.claim_owned_by_pod(ordinal)?.is_some(),
-            Fate::ScaledDown => true,
+        let wanted = |owners: &[OwnerReference]| {
+            let condemned = match fate {
+                Fate::Stays => false,
+                // What the scale-down did to a claim before it was held is not undone.
+                Fate::Held => owners.iter().any(|owner| owner.uid == pod.uid()),
+                Fate::ScaledDown => true,
+            };
+            self.claim_owner(pod, condemned)
         };
-        let wanted = self.claim_owner(pod, condemned);
         let is_managed = |owner: &OwnerReference| {
             owner.uid == self.set.uid() || owner.kind == "Pod" && owner.name == pod.name()
         };
         let is_foreign = |owner: &OwnerReference| owner.controller == Some(true) && !is_managed(owner);
         let updated = |mut owners: Vec<OwnerReference>| {
-            let wanted = wanted.clone().filter(|_| !owners.iter().any(is_foreign));
+            let wanted = wanted(&owners).filter(|_| !owners.iter().any(is_foreign));
             owners.retain(|owner| !is_managed(owner) || Some(owner) == wanted.as_ref());
             if !owners.iter().any(is_managed) {
                 owners.extend(wanted);
@@ -138,7 +140,7 @@ impl StatefulPodControl<'_> {
         let mut result = Ok(());
         for claim in self.existing_claims(ordinal) {
             let owners = owner_references(&claim)?;
-            if wanted.is_some() && owners.iter().any(is_foreign) {
+            if wanted(&owners).is_some() && owners.iter().any(is_foreign) {
                 let message = format!(
                     "PersistentVolumeClaim {} has a conflicting OwnerReference that acts as a manging controller, \
                      the retention policy is ignored for this claim",

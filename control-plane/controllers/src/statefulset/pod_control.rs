@@ -59,10 +59,15 @@ impl StatefulPodControl<'_> {
             return (Vec::new(), Err(limit_exceeded(message)));
         }
         let mut result = self.create_all(state, &plan.create).await;
-        // A replica that cannot be created holds up a scale-down, also of parallel pods.
+        let mut due: HashSet<u64> = plan.terminal.iter().chain(&plan.outdated).copied().collect();
+        for (&ordinal, pod) in state.pods.range(state.ordinals.clone()) {
+            if pod.is_active() && !due.contains(&ordinal) {
+                result = result.and(self.repair(ordinal, pod).await);
+            }
+        }
+        // A replica that cannot be created or repaired holds up a scale-down, also of parallel pods.
         let condemned = plan.condemned.as_ref().filter(|_| result.is_ok());
-        let mut due: HashSet<u64> = condemned.into_iter().flatten().copied().collect();
-        due.extend(plan.terminal.iter().chain(&plan.outdated));
+        due.extend(condemned.into_iter().flatten());
         let mut to_delete = Vec::new();
         for (&ordinal, pod) in state.pods.iter().rev() {
             let fate = match (state.ordinals.contains(&ordinal), condemned) {
@@ -89,11 +94,6 @@ impl StatefulPodControl<'_> {
                     replaced.extend(ordinal(self.set, pod.name()).filter(|at| plan.outdated.contains(at)));
                 }
                 result = result.and(deleted);
-            }
-        }
-        for (&ordinal, pod) in state.pods.range(state.ordinals.clone()) {
-            if pod.is_active() && !due.contains(&ordinal) {
-                result = result.and(self.repair(ordinal, pod).await);
             }
         }
         (replaced, result)

@@ -103,6 +103,63 @@ async fn a_held_scale_down_keeps_the_claim_of_a_drained_pod() {
     assert!(claims[1]["metadata"]["ownerReferences"].is_null(), "{claims:#?}");
 }
 
+/// The metadata that an object has in the datastore, whatever the cache shows.
+async fn live_metadata(cluster: &Cluster, place: Place<'_>) -> Value {
+    cluster.edit(place, |object| object["metadata"]["annotations"]["read"] = "yes".into()).await["metadata"]
+        .take()
+}
+
+#[tokio::test]
+async fn a_scale_down_that_is_held_halfway_gives_up_no_further_claim() {
+    let mut fields = with_claims("OrderedReady");
+    let logs = json!({ "metadata": { "name": "logs" }, "spec": fields["volumeClaimTemplates"][0]["spec"] });
+    fields["volumeClaimTemplates"].as_array_mut().unwrap().push(logs);
+    let (cluster, logs) = (start(DB, 2, fields).await, ("", CLAIMS, "logs-db-1"));
+    refuse(&cluster, "UPDATE", CLAIMS, "request.name == 'logs-db-1' && !has(object.metadata.labels.open)")
+        .await;
+    change(&cluster, DB, "/replicas", 1).await;
+    set_ready(&cluster, "db-0", "False").await;
+    until_ready(&cluster, DB, 1).await;
+    cluster.edit(logs, |claim| claim["metadata"]["labels"]["open"] = "yes".into()).await;
+    change(&cluster, DB, "/revisionHistoryLimit", 5).await;
+    assert_eq!(live_metadata(&cluster, logs).await["ownerReferences"], Value::Null);
+    assert_eq!(
+        live_metadata(&cluster, ("", CLAIMS, "data-db-1")).await["ownerReferences"][0]["name"],
+        "db-1"
+    );
+}
+
+#[tokio::test]
+async fn a_replica_that_gets_no_claim_holds_a_parallel_scale_down() {
+    let (cluster, mut set) = (Cluster::start().await, workload("db", "good"));
+    set["spec"].as_object_mut().unwrap().append(with_claims("Parallel").as_object_mut().unwrap());
+    set["spec"]["replicas"] = 2.into();
+    set["spec"]["template"]["spec"]["schedulerName"] = "none".into();
+    cluster.create(DB.0, DB.1, set).await;
+    cluster.until(DB, |set| set["status"]["replicas"] == 2).await;
+    refuse(&cluster, "CREATE", CLAIMS, "true").await;
+    cluster.delete(("", CLAIMS, "data-db-0"), Propagation::Background).await;
+    cluster.until_event("db", "FailedCreate").await;
+    change(&cluster, DB, "/replicas", 1).await;
+    assert_eq!(live_metadata(&cluster, ("", CLAIMS, "data-db-1")).await["ownerReferences"], Value::Null);
+    assert_eq!(live_metadata(&cluster, ("", "pods", "db-1")).await["deletionTimestamp"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_daemon_pod_with_an_earlier_hash_stays_until_the_template_changes() {
+    let (cluster, agent) = (Cluster::start().await, ("apps", "daemonsets", "agent"));
+    cluster.create(agent.0, agent.1, workload(agent.2, "good")).await;
+    cluster.until(agent, |set| set["status"]["numberReady"] == 1).await;
+    let pods = cluster.list("", "pods").await;
+    let place = ("", "pods", names(&pods)[0]);
+    cluster.edit(place, |pod| pod["metadata"]["labels"]["controller-revision-hash"] = "earlier".into()).await;
+    let set = change(&cluster, agent, "/revisionHistoryLimit", 5).await;
+    assert_eq!(set["status"]["updatedNumberScheduled"], 1);
+    assert_eq!(live_metadata(&cluster, place).await["deletionTimestamp"], Value::Null);
+    set_image(&cluster, agent, "better").await;
+    cluster.until_gone(place).await;
+}
+
 #[tokio::test]
 async fn a_claim_that_cannot_be_updated_keeps_only_its_own_pod() {
     let cluster = start(DB, 3, with_claims("Parallel")).await;
