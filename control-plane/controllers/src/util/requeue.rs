@@ -9,8 +9,9 @@ use skiff_kube::{Error, ObjectKey};
 
 /// The longest back-off of a controller's queue.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// Replaces that back-off when something is due sooner.
-const RETRY: Duration = Duration::from_secs(10);
+/// The bounds of the delay that replaces that back-off when something is due sooner.
+const MIN_RETRY: Duration = Duration::from_secs(1);
+const MAX_RETRY: Duration = Duration::from_secs(10);
 
 /// The result of a reconcile that must run again within so many seconds, even if it has failed.
 pub(crate) fn requeue_within(
@@ -22,7 +23,8 @@ pub(crate) fn requeue_within(
     match (result, due) {
         (Err(error), Some(due)) if due < MAX_BACKOFF => {
             tracing::warn!(%key, %error, "reconcile failed; requeued");
-            Ok(Some(due.min(RETRY)))
+            // Only a part of the time, or one refused pod would make a Job miss a short deadline.
+            Ok(Some((due / 4).clamp(MIN_RETRY, MAX_RETRY)))
         }
         (result, _) => result.map(|()| due),
     }
@@ -35,8 +37,9 @@ mod tests {
     #[test]
     fn a_failure_does_not_delay_what_is_due() {
         let failed = |due| requeue_within(&ObjectKey::new("a", "b"), Err(Error::bad_request("refused")), due);
-        assert_eq!(failed(Some(3)).unwrap(), Some(Duration::from_secs(3)));
-        assert_eq!(failed(Some(299)).unwrap(), Some(RETRY));
+        assert_eq!(failed(Some(1)).unwrap(), Some(MIN_RETRY));
+        assert_eq!(failed(Some(8)).unwrap(), Some(Duration::from_secs(2)), "a retry comes before it");
+        assert_eq!(failed(Some(299)).unwrap(), Some(MAX_RETRY));
         assert!(failed(Some(300)).is_err() && failed(None).is_err());
     }
 }
