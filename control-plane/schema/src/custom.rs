@@ -43,7 +43,8 @@ fn resource(object: Object) -> Object {
     }
     fields.extend(object.fields.iter().filter(|field| !OWN.contains(&field.name.as_str())).cloned());
     let whole = Object::new(object.name.clone(), fields, Vec::new());
-    Object { atomic: object.atomic, open: object.open, ..whole }
+    let declared_metadata = object.field("metadata").map(|declared| declared.ty.clone());
+    Object { atomic: object.atomic, open: object.open, declared_metadata, ..whole }
 }
 
 /// The type of a built-in kind's `metadata`.
@@ -61,6 +62,7 @@ pub(crate) fn field(name: &str, ty: Type, required: bool) -> Field {
         default: None,
         nullable: false,
         patch: Strategy::default(),
+        patch_replaces: false,
         route: name.into(),
         alias: None,
         named: None,
@@ -135,6 +137,11 @@ pub(crate) fn fill(value: &mut Value, ty: &Type, added: &Meter) -> Result<(), Li
                     added.key(&field.name)?;
                     added.value(default, 0)?;
                 }
+            }
+            if let Some(ty) = &object.declared_metadata
+                && let Some(metadata) = fields.get_mut("metadata")
+            {
+                fill(metadata, ty, added)?;
             }
             fields.iter_mut().try_for_each(|(name, value)| match object.field(name) {
                 Some(field) => fill(value, &field.ty, added),

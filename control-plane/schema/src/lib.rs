@@ -7,6 +7,7 @@
 //!
 //! - [`mod@decode`]: JSON and YAML, reporting unknown and duplicate fields as upstream does;
 //! - [`protobuf`]: the binary encoding that client-go uses;
+//! - [`yaml`]: YAML output;
 //! - [`patch`]: JSON patch, merge patch, strategic merge patch;
 //! - [`apply`]: server-side apply and field management;
 //! - [`openapi`]: the OpenAPI documents that kubectl reads;
@@ -27,6 +28,7 @@ mod scalar;
 mod schemas;
 mod types;
 pub mod validate;
+pub mod yaml;
 
 pub use decode::{FieldValidation, decode};
 pub use scalar::{Quantity, QuantityError};

@@ -53,6 +53,8 @@ pub struct Schema {
     pub root: Type,
     /// What users wrote of a custom resource: its `openAPIV3Schema`.
     pub(crate) source: Option<Arc<Value>>,
+    /// The `listKind` of its CRD.
+    pub(crate) list_kind: Option<String>,
 }
 
 /// Why a custom resource's schema cannot be used.
@@ -69,7 +71,18 @@ impl Schema {
     /// Compiles the `openAPIV3Schema` of a custom resource.
     pub fn custom(gvk: Gvk, open_api_v3_schema: &Value) -> Result<Self, SchemaError> {
         let root = custom::compile(&gvk, open_api_v3_schema)?;
-        Ok(Self { gvk, root, source: Some(Arc::new(open_api_v3_schema.clone())) })
+        Ok(Self { gvk, root, source: Some(Arc::new(open_api_v3_schema.clone())), list_kind: None })
+    }
+
+    /// The same with the `listKind` of its CRD.
+    #[must_use]
+    pub fn with_list_kind(self, list_kind: Option<String>) -> Self {
+        Self { list_kind, ..self }
+    }
+
+    /// The kind of its list: `PodList` of `Pod`.
+    pub fn list_kind(&self) -> String {
+        self.list_kind.clone().unwrap_or_else(|| format!("{}List", self.gvk.kind))
     }
 
     /// Fills in the defaults that a custom resource's schema names, and prunes nulls, on writing and on reading.
@@ -82,10 +95,9 @@ impl Schema {
         let _ = pruned.and_then(|()| custom::fill(object, &self.root, &added));
     }
 
-    /// The schema of the kind's list: `PodList` of `Pod`. A custom resource may name its list
-    /// differently, which is for the caller to correct.
+    /// The schema of the kind's list.
     pub fn list(&self) -> Self {
-        let gvk = Gvk { kind: format!("{}List", self.gvk.kind), ..self.gvk.clone() };
+        let gvk = Gvk { kind: self.list_kind(), ..self.gvk.clone() };
         if let Some(known) = Schemas::builtin().get(&gvk.group, &gvk.version, &gvk.kind) {
             return (**known).clone();
         }
@@ -96,8 +108,14 @@ impl Schema {
             custom::field("metadata", custom::metadata("PodList"), false),
             custom::field("items", Type::List(Arc::new(items)), true),
         ];
-        let name = self.object().map_or_else(String::new, |object| format!("{}List", object.name));
-        Self { gvk, root: Type::Object(Object::new(name, fields, Vec::new()).into()), source: None }
+        let package = self.object().and_then(|object| object.name.rsplit_once('.'));
+        let name = package.map_or_else(String::new, |(package, _)| format!("{package}.{}", gvk.kind));
+        Self {
+            gvk,
+            root: Type::Object(Object::new(name, fields, Vec::new()).into()),
+            source: None,
+            list_kind: None,
+        }
     }
 
     /// The type of its objects, unless they may be anything.

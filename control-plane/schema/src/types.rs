@@ -127,6 +127,8 @@ pub struct Object {
     pub(crate) inline_fields: OnceLock<usize>,
     /// Positions in `fields` of those with a default.
     pub(crate) defaulted: Vec<usize>,
+    /// What a CRD says of the `metadata` of a resource. Only its defaults count.
+    pub(crate) declared_metadata: Option<Type>,
     /// What it is in protobuf, by number.
     pub(crate) message: Vec<Part>,
     /// The number of each of `fields` in that message, or in one that it embeds.
@@ -169,6 +171,7 @@ impl Object {
             always_written: Vec::new(),
             inline_fields: OnceLock::new(),
             defaulted: Vec::new(),
+            declared_metadata: None,
             message: Vec::new(),
             tags: Vec::new(),
         }
@@ -236,6 +239,8 @@ pub struct Field {
     pub nullable: bool,
     /// How a strategic merge patch changes it.
     pub patch: Strategy,
+    /// Whether such a patch replaces it, though it is an object.
+    pub(crate) patch_replaces: bool,
     /// Its path in errors, which names what Go embeds: `VolumeSource.hostPath`.
     pub(crate) route: String,
     /// The named type of its values in errors: `v1.Protocol`.

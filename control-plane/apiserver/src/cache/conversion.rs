@@ -3,13 +3,16 @@
 //!
 //! Upstream: `k8s.io/apiextensions-apiserver/pkg/apiserver/conversion`.
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use serde::Deserialize;
 use serde_json::{Value, json};
+use skiff_apimachinery::field::{ErrorList, Path};
 use skiff_apimachinery::limits::{self, Meter};
 use skiff_store_api::pb::mvccpb::KeyValue;
+use skiff_strategy::meta;
 
 use super::{Cache, Caches};
 use crate::client_config::WebhookClientConfig;
@@ -37,8 +40,8 @@ pub(crate) trait ConversionClient: Send + Sync {
 }
 
 impl Caches {
-    /// Converts stored values to the resource's served version. Every request calls this before parsing what it
-    /// read, so large requests are offloaded from the async worker here.
+    /// Defaults stored custom resources, and converts them to the served version. Every request calls this before
+    /// parsing what it read, so large requests are offloaded from the async worker here.
     ///
     /// # Errors
     /// 500 if the conversion webhook fails; 429 if there are too many large requests.
@@ -51,22 +54,28 @@ impl Caches {
         let bytes = pairs.iter().map(|kv| kv.value.len()).sum();
         let largest = pairs.iter().map(|kv| &kv.value).max_by_key(|value| value.len()).cloned();
         offload::reserve_stored(bytes, &largest.unwrap_or_default()).await?;
-        if resource.custom.is_none() {
-            return Ok(());
-        }
+        let Some(custom) = &resource.custom else { return Ok(()) };
         let version = resource.api_version();
         // The prefix of every object that this server wrote in this version.
         let begin = format!("{{\"kind\":{},\"apiVersion\":{}", json!(resource.kind), json!(version));
         let (mut others, mut objects) = (Vec::new(), Vec::new());
         for kv in pairs {
-            if kv.value.is_empty() || kv.value.starts_with(begin.as_bytes()) {
+            if kv.value.is_empty() || !custom.has_defaults && kv.value.starts_with(begin.as_bytes()) {
                 continue;
             }
             // The caller reports unreadable objects when it decodes them.
-            let Ok(object) = serde_json::from_slice::<Value>(&kv.value) else { continue };
-            if !object::text(&object, "metadata.name").is_empty() && object["apiVersion"] != version {
+            let Ok(mut object) = serde_json::from_slice::<Value>(&kv.value) else { continue };
+            if object::text(&object, "metadata.name").is_empty() {
+                continue;
+            }
+            custom.coerce_stored(&mut object);
+            if object["apiVersion"] != version && matches!(custom.conversion, Conversion::Webhook(..)) {
                 others.push(kv);
                 objects.push(object);
+            } else if custom.has_defaults || object["apiVersion"] != version {
+                let text = object::to_json(&object::ordered(object, &version, &resource.kind))?;
+                offload::hold(text.len().saturating_sub(kv.value.len()))?;
+                kv.value = text.into();
             }
         }
         let converted = self.convert(resource, objects, &version).await?;
@@ -76,22 +85,38 @@ impl Caches {
         Ok(())
     }
 
+    /// What a read would make of an object that [`Caches::to_storage_version`] returned.
+    ///
+    /// # Errors
+    /// 500 if the conversion webhook fails.
+    pub(crate) async fn read_back(&self, resource: &Resource, mut stored: Value) -> Result<Value> {
+        let Some(custom) = &resource.custom else { return Ok(stored) };
+        custom.coerce_stored(&mut stored);
+        if resource.is_storage_version() {
+            return Ok(stored);
+        }
+        self.convert_and_prune(resource, stored, &resource.api_version()).await
+    }
+
+    async fn convert_and_prune(&self, resource: &Resource, object: Value, version: &str) -> Result<Value> {
+        let converted = Box::pin(self.convert(resource, vec![object], version)).await?.pop();
+        let mut converted = converted.ok_or_else(|| Error::internal("conversion returned no object"))?;
+        if let Some(custom) = &resource.custom {
+            custom.prune_converted(&mut converted);
+        }
+        Ok(converted)
+    }
+
     /// Converts an object to the storage version. This is the last step of every write, after admission.
     ///
     /// # Errors
     /// As [`Caches::to_served_version`]; 400 if it exceeds the limits and might not be readable afterwards.
-    pub(crate) async fn to_storage_version<'a>(
-        &self,
-        resource: &Resource,
-        object: &'a Value,
-    ) -> Result<Cow<'a, Value>> {
+    pub(crate) async fn to_storage_version(&self, resource: &Resource, object: Value) -> Result<Value> {
         let stored = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
-                let converted = self.convert(resource, vec![object.clone()], &storage.api_version).await?;
-                let converted = converted.into_iter().next();
-                Cow::Owned(converted.ok_or_else(|| Error::internal("conversion returned no object"))?)
+                self.convert_and_prune(resource, object, &storage.api_version).await?
             }
-            _ => Cow::Borrowed(object),
+            _ => object,
         };
         // Whatever an earlier release stored can be deleted, and lose its finalizers.
         let checked = match object::text(&stored, "metadata.deletionTimestamp") {
@@ -131,8 +156,10 @@ impl Caches {
         mut objects: Vec<Value>,
         version: &str,
     ) -> Result<Vec<Value>> {
-        let endpoint = match resource.custom.as_ref().map(|custom| &custom.conversion) {
-            Some(Conversion::Webhook(endpoint)) if !objects.is_empty() => endpoint,
+        let (endpoint, review_version) = match resource.custom.as_ref().map(|custom| &custom.conversion) {
+            Some(Conversion::Webhook(endpoint, review_version)) if !objects.is_empty() => {
+                (endpoint, review_version)
+            }
             _ => {
                 objects.iter_mut().for_each(|object| object["apiVersion"] = version.into());
                 return Ok(objects);
@@ -148,7 +175,7 @@ impl Caches {
             });
             let rest = objects.split_off(fit.count());
             let part = std::mem::replace(&mut objects, rest);
-            let answered = self.call_webhook(endpoint, part, version).await;
+            let answered = self.call_webhook(endpoint, review_version, part, version).await;
             converted.extend(answered.map_err(|why| {
                 let kind = format!("{}/{}, Kind={}", resource.group, resource.version, resource.kind);
                 Error::internal(format!("conversion webhook for {kind} failed: {why}"))
@@ -160,11 +187,12 @@ impl Caches {
     async fn call_webhook(
         &self,
         endpoint: &WebhookClientConfig,
+        review_version: &str,
         objects: Vec<Value>,
         version: &str,
     ) -> Result<Vec<Value>, String> {
         let review = json!({
-            "apiVersion": "apiextensions.k8s.io/v1",
+            "apiVersion": format!("apiextensions.k8s.io/{review_version}"),
             "kind": "ConversionReview",
             "request": { "uid": object::uid(), "desiredAPIVersion": version, "objects": objects },
         });
@@ -179,7 +207,7 @@ impl Caches {
             Value::Array(converted) if converted.len() == objects.len() => converted,
             other => {
                 let count = other.as_array().map_or(0, Vec::len);
-                return Err(format!("expected {} converted objects, got {count}", objects.len()));
+                return Err(format!("returned {count} objects, expected {}", objects.len()));
             }
         };
         let same = converted.into_iter().zip(&objects);
@@ -198,15 +226,28 @@ fn validate_converted(mut converted: Value, object: &Value, version: &str) -> Re
         it if !it["metadata"].is_object() => return wrong("the metadata", &it["metadata"]),
         _ => {}
     }
-    for field in ["name", "namespace", "uid"] {
-        if converted["metadata"][field] != object["metadata"][field] {
-            return wrong(field, &converted["metadata"][field]);
+    for (field, what) in [("name", "name"), ("namespace", "namespace"), ("uid", "UID")] {
+        let [before, after] = [object, &converted].map(|it| object::text(&it["metadata"], field));
+        if before != after {
+            return Err(format!("must have the same {what}: {before} != {}", limits::quoted(after)));
         }
     }
     let mut metadata = object["metadata"].clone();
     for field in ["labels", "annotations"] {
         match converted["metadata"].get(field).filter(|field| !field.is_null()) {
-            Some(field_now) => metadata[field] = field_now.clone(),
+            Some(now) if *now == metadata[field] => {}
+            Some(now) => {
+                let (path, mut errors) = (Path::new("metadata").child(field), ErrorList::default());
+                let map = BTreeMap::<String, String>::deserialize(now)
+                    .map_err(|error| format!("{path}: {error}"))?;
+                let validate =
+                    if field == "labels" { meta::validate_labels } else { meta::validate_annotations };
+                validate(Some(&map), &path, &mut errors);
+                if let Some(error) = errors.into_iter().next() {
+                    return Err(error.to_string());
+                }
+                metadata[field] = now.clone();
+            }
             None => drop(metadata.as_object_mut().and_then(|metadata| metadata.shift_remove(field))),
         }
     }
@@ -243,7 +284,9 @@ mod tests {
             converted["metadata"], metadata,
             "labels and annotations are the webhook's, all else is not"
         );
-        let wrong: [fn(&mut Value); 5] = [
+        let wrong: [fn(&mut Value); 7] = [
+            |it| it["metadata"]["labels"] = json!({ "a": "b c" }),
+            |it| it["metadata"]["annotations"]["c"] = 1.into(),
             |it| it["apiVersion"] = "a.b/v1".into(),
             |it| it["kind"] = "L".into(),
             |it| it["metadata"]["name"] = "y".into(),

@@ -8,6 +8,7 @@
 //! * `indexed_watcher`, `node_index`: watches and lists of one node, at a cost that does not grow with the cluster.
 //! * `indexer`: lookups by label, field or claim.
 //! * `pending`: this server's own writes, whose events need no decoding.
+//! * `freshness`: waits for the writes of all servers.
 //! * `history`: the budget that all event histories share.
 //! * `replay`: the datastore's history, decoded once for all watchers that are behind.
 //! * `protobuf_events`: events that are encoded once for all watchers.
@@ -20,6 +21,7 @@ mod cacher;
 mod capacity;
 mod change;
 mod conversion;
+mod freshness;
 mod history;
 mod indexed_watcher;
 mod indexer;
@@ -260,9 +262,9 @@ impl Caches {
         let mut running = self.0.caches.lock();
         // A request in flight may have started a cache, which prunes by its schema, after its CRD changed.
         if resource.custom.is_some()
-            && !is_replaced(resource)
+            && !resource.is_replaced()
             && let Entry::Occupied(entry) = running.entry(key.clone())
-            && is_replaced(&entry.get().0.resource)
+            && entry.get().0.resource.is_replaced()
         {
             terminate(entry.remove());
         }
@@ -290,10 +292,6 @@ impl Caches {
     }
 }
 
-fn is_replaced(resource: &Resource) -> bool {
-    resource.custom.as_ref().is_some_and(|custom| custom.replaced.load(Ordering::Acquire))
-}
-
 fn terminate((cache, task): (Arc<Cache>, AbortHandle)) {
     task.abort();
     cache.terminated.store(true, Ordering::Release);
@@ -314,7 +312,7 @@ impl Caches {
         running
             .get(&key)
             .map(|(cache, _)| cache.clone())
-            .filter(|cache| cache.revision() > 0 && !is_replaced(&cache.resource))
+            .filter(|cache| cache.revision() > 0 && !cache.resource.is_replaced())
     }
 
     /// Whether [`Caches::find_unreadable`] can find anything; it takes no lock.

@@ -9,7 +9,7 @@ use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_strategy::Decoded;
 
 use super::listers::RequestListers;
-use super::persist::{Attempt, Persisted, ResponseForm};
+use super::persist::{Attempt, PersistOptions, Persisted, ResponseForm};
 use super::{
     Engine, RequestContext, Target, metadata, prepare, storage_prefix, storage_version, struct_size,
     subresource, validate,
@@ -104,7 +104,7 @@ impl Engine {
             MutableAttributes { writer: ctx, target: &target, operation, object: Some(&mut new), old: None };
         self.admission.admit(&listers, attrs).await?;
         metadata::preserve_immutable(&mut new, &system_fields)?;
-        metadata::dedup_owner_references(ctx, &mut new);
+        metadata::dedup_admitted_owner_references(ctx, &mut new);
         if resource.has_status()
             && !resource.strategy.keeps_status
             && new["status"].as_object().is_none_or(|status| !status.is_empty())
@@ -120,7 +120,8 @@ impl Engine {
             self.roll_back(&allocated).await;
             return Err(error);
         }
-        let created = self.insert(ctx, &target, new, is_canonical, form).await;
+        let options = PersistOptions { is_canonical, is_applied: applied, form };
+        let created = self.insert(ctx, &target, new, options).await;
         // After a timeout the Service may exist and use its allocations.
         if created.as_ref().is_err_and(|error| error.code() < 500) {
             self.roll_back(&allocated).await;
@@ -150,18 +151,17 @@ impl Engine {
         ctx: &RequestContext,
         target: &Target,
         new: Value,
-        is_canonical: bool,
-        form: ResponseForm,
+        options: PersistOptions,
     ) -> Result<Persisted> {
         let resource = &target.resource;
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
             return match self.storage.get(storage_prefix(resource)?, &target.key(), false).await? {
                 Some(kv) => Err(name_taken(target, Some(&kv))),
-                None => Persisted::new(target, stored, None),
+                None => self.dry_run(target, stored, None).await,
             };
         }
-        match self.persist(target, stored, None, is_canonical, form).await? {
+        match self.persist(target, stored, None, options).await? {
             Attempt::Done(created) => Ok(created),
             Attempt::Conflict(kv) => Err(name_taken(target, kv.as_ref())),
         }
@@ -190,6 +190,25 @@ impl Engine {
         }
         self.admit(ctx, target, Operation::Create, Some(&mut *body), None).await?;
         self.admit_validating(ctx, target, Operation::Create, Some(body), None).await
+    }
+
+    /// Policies and webhooks for a resource that is not stored: a review, or `bindings`.
+    pub(crate) async fn admit_virtual(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        body: &mut Value,
+    ) -> Result<()> {
+        *body = object::ordered(body.take(), &target.resource.api_version(), &target.resource.kind);
+        let target = &Target { name: object::text(body, "metadata.name").to_owned(), ..target.clone() };
+        let attrs = MutableAttributes {
+            writer: ctx,
+            target,
+            operation: Operation::Create,
+            object: Some(body),
+            old: None,
+        };
+        self.admission.admit_virtual(self, attrs).await
     }
 
     /// The mutating phase of admission.

@@ -157,17 +157,22 @@ impl Engine {
         }
         // The watch cache decodes the result meanwhile.
         drop(live);
-        let stored = storage_version::stored(resource, waiting);
+        let stored =
+            self.caches.to_storage_version(resource, storage_version::stored(resource, waiting)).await?;
         let mut revision = at;
         if !ctx.dry_run {
-            let text = object::to_json(&*self.caches.to_storage_version(resource, &stored).await?)?;
+            let text = object::to_json(&stored)?;
             match self.storage.put(prefix, &key, at, text, 0).await? {
                 Outcome::Done(written) => revision = written,
                 Outcome::Changed(now) => return Ok(Err(now)),
             }
         }
         Ok(Ok(Deleted {
-            answer: subresource::to_response(resource, stored, Some(revision))?,
+            answer: subresource::to_response(
+                resource,
+                self.caches.read_back(resource, stored).await?,
+                Some(revision),
+            )?,
             gone: false,
             revision,
         }))

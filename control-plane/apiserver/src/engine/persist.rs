@@ -2,14 +2,12 @@
 //!
 //! Upstream: `Create` and `GuaranteedUpdate` in `k8s.io/apiserver/pkg/storage/etcd3`.
 
-use std::borrow::Cow;
-
 use serde_json::Value;
 use skiff_store_api::pb::mvccpb::KeyValue;
 
 use super::event_ttl::is_lease_gone;
 use super::{Engine, Target, storage_prefix, subresource};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::object;
 use crate::storage::{Outcome, Serialized};
 
@@ -19,6 +17,16 @@ pub(crate) enum ResponseForm {
     Object,
     /// Only its JSON and its revision. The tree is then freed before the transaction, while it is in the CPU's cache.
     Json,
+}
+
+/// How an object is stored.
+#[derive(Clone, Copy)]
+pub(super) struct PersistOptions {
+    /// See [`Resource::is_canonical`](crate::resource::Resource::is_canonical).
+    pub(super) is_canonical: bool,
+    /// It comes from an apply, which would be void without its managedFields.
+    pub(super) is_applied: bool,
+    pub(super) form: ResponseForm,
 }
 
 /// The response to a write.
@@ -65,23 +73,51 @@ pub(super) enum Attempt {
 }
 
 impl Engine {
-    /// Stores the result of [`stored`](super::stored) in place of `current`. For `is_canonical` see
-    /// [`Resource::is_canonical`](crate::resource::Resource::is_canonical).
+    /// The response that [`Engine::persist`] would give.
+    pub(super) async fn dry_run(
+        &self,
+        target: &Target,
+        stored: Value,
+        revision: Option<i64>,
+    ) -> Result<Persisted> {
+        let stored = self.caches.to_storage_version(&target.resource, stored).await?;
+        self.respond(target, stored, revision).await
+    }
+
+    async fn respond(&self, target: &Target, stored: Value, revision: Option<i64>) -> Result<Persisted> {
+        Persisted::new(target, self.caches.read_back(&target.resource, stored).await?, revision)
+    }
+
+    /// Whether storage has this very text at a revision, under the current encryption key.
+    async fn is_stored(&self, target: &Target, text: &Serialized, revision: i64) -> Result<bool> {
+        let (prefix, key) = (storage_prefix(&target.resource)?, target.key());
+        let found = self.storage.get(prefix, &key, true).await?;
+        Ok(found.is_some_and(|kv| kv.mod_revision == revision && kv.value == *text.json())
+            && !self.storage.is_stale(prefix, &key).await?)
+    }
+
+    /// Stores the result of [`stored`](super::stored) in place of `current`. An object that is too large for the
+    /// datastore loses its managedFields, unless it is applied.
     pub(super) async fn persist(
         &self,
         target: &Target,
         stored: Value,
         current: Option<&KeyValue>,
-        is_canonical: bool,
-        form: ResponseForm,
+        options: PersistOptions,
     ) -> Result<Attempt> {
+        let PersistOptions { is_canonical, is_applied, form } = options;
         let resource = &target.resource;
         let lease = self.lease(resource).await?;
-        let (text, is_response) = match self.caches.to_storage_version(resource, &stored).await? {
-            Cow::Borrowed(same) => (Serialized::new(same)?, resource.is_plain() && !target.is_scale()),
-            Cow::Owned(converted) => (Serialized::new(&converted)?, false),
-        };
+        let is_converted = resource.custom.is_some() && !resource.is_storage_version();
+        let has_defaults = resource.custom.as_ref().is_some_and(|custom| custom.has_defaults);
+        let is_response = resource.is_plain() && !is_converted && !has_defaults && !target.is_scale();
+        let stored = self.caches.to_storage_version(resource, stored).await?;
+        let text = Serialized::new(&stored)?;
         let (at, replaced_bytes) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.value.len()));
+        // The storage version may lack all that an update has changed.
+        if is_converted && current.is_some() && self.is_stored(target, &text, at).await? {
+            return self.respond(target, stored, Some(at)).await.map(Attempt::Done);
+        }
         self.caches.check_capacity(&target.namespace, text.json().len().saturating_sub(replaced_bytes))?;
         let registration = if is_canonical { self.caches.register(resource, &stored, &text) } else { None };
         let stored = (form == ResponseForm::Object || !is_response).then_some(stored);
@@ -92,6 +128,18 @@ impl Engine {
             let lease = self.lease(resource).await?;
             outcome = self.storage.put(prefix, &key, at, text.json().to_vec(), lease).await;
         }
+        if !is_applied
+            && let Err(error) = &outcome
+            && error.code() == 413
+        {
+            drop(registration);
+            let mut stored =
+                stored.map_or_else(|| serde_json::from_slice(text.json()), Ok).map_err(Error::internal)?;
+            return match object::metadata(&mut stored)?.shift_remove("managedFields") {
+                Some(_) => Box::pin(self.persist(target, stored, current, options)).await,
+                None => Err(error.clone()),
+            };
+        }
         let revision = match outcome? {
             Outcome::Done(revision) => revision,
             Outcome::Changed(now) => return Ok(Attempt::Conflict(now)),
@@ -101,7 +149,7 @@ impl Engine {
         }
         let text = is_response.then_some((text, revision));
         let object = match stored {
-            Some(stored) => Persisted::new(target, stored, Some(revision))?.object,
+            Some(stored) => self.respond(target, stored, Some(revision)).await?.object,
             None => Value::Null,
         };
         Ok(Attempt::Done(Persisted { object, text }))

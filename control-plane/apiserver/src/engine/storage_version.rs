@@ -8,13 +8,9 @@ use crate::error::Result;
 use crate::object;
 use crate::resource::Resource;
 
-/// Converts a stored object to the served version.
+/// Converts a stored object to the served version. A custom resource was converted when it was read.
 #[must_use]
 pub fn served(resource: &Resource, mut stored: Value) -> Value {
-    if let Some(custom) = resource.custom.as_ref().filter(|_| !resource.is_plain()) {
-        custom.schema.fill_defaults(&mut stored);
-        return object::ordered(stored, &resource.api_version(), &resource.kind);
-    }
     let Some(conversion) = resource.strategy.conversion else { return stored };
     (conversion.to_served)(&mut stored);
     object::ordered(stored, &resource.api_version(), &resource.kind)

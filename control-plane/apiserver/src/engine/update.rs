@@ -2,16 +2,18 @@
 //!
 //! Upstream: `Store.Update` and `rest.BeforeUpdate`.
 
+use std::time::{Duration, Instant};
+
 use serde_json::Value;
 use skiff_apimachinery::value::equal;
 use skiff_schema::Schema;
 use skiff_store_api::pb::mvccpb::KeyValue;
 use skiff_strategy::Decoded;
 
-use super::persist::{Attempt, Persisted, ResponseForm};
+use super::persist::{Attempt, PersistOptions, Persisted, ResponseForm};
 use super::{
-    Change, Engine, MAX_CONFLICT_RETRIES, RequestContext, Target, change, is_same, metadata, prepare,
-    storage_prefix, storage_version, struct_size, subresource, validate,
+    Change, Engine, RequestContext, Target, change, is_same, metadata, prepare, storage_prefix,
+    storage_version, struct_size, subresource, validate,
 };
 use crate::admission::Operation;
 use crate::error::{Cause, Error, Result};
@@ -19,6 +21,12 @@ use crate::object;
 use crate::resource::SubresourceKind;
 use crate::scheme::normalize;
 use crate::storage::Outcome;
+
+/// Attempts of an update. It conflicts only where another has succeeded, so this is more than a crowd of writers needs.
+const MAX_ATTEMPTS: usize = 256;
+/// After so many, each attempt waits for a random part of the time spent so far, up to the maximum.
+const IMMEDIATE_ATTEMPTS: usize = 3;
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The kinds that an update creates if they are absent. Upstream: `AllowCreateOnUpdate`.
 const CREATED_ON_UPDATE: [&str; 10] = [
@@ -59,14 +67,19 @@ impl Engine {
     ) -> Result<(Persisted, bool)> {
         let prefix = storage_prefix(&target.resource)?;
         let mut kv = self.storage.get(prefix, &target.key(), false).await?;
-        for _ in 0..MAX_CONFLICT_RETRIES {
+        let began = Instant::now();
+        for attempt in 1..=MAX_ATTEMPTS {
             let Some(current) = &mut kv else {
                 return self.create_on_update(ctx, target, change, form).await;
             };
             self.caches.to_served_version(&target.resource, [&mut *current]).await?;
             match self.try_update(ctx, target, change, current, form).await? {
                 Attempt::Done(object) => return Ok((object, false)),
-                Attempt::Conflict(now) => kv = now,
+                Attempt::Conflict(now) if attempt < IMMEDIATE_ATTEMPTS => kv = now,
+                Attempt::Conflict(_) => {
+                    tokio::time::sleep(began.elapsed().min(MAX_BACKOFF).mul_f64(rand::random())).await;
+                    kv = self.storage.get(prefix, &target.key(), false).await?;
+                }
             }
         }
         Err(Error::modified(&target.resource, &target.name))
@@ -149,7 +162,8 @@ impl Engine {
                     live = Value::Null;
                     form
                 };
-                self.write(ctx, target, new, kv, is_canonical, form).await
+                let is_applied = matches!(change, Change::Apply { .. });
+                self.write(ctx, target, new, kv, PersistOptions { is_canonical, is_applied, form }).await
             }
         };
         match &tried {
@@ -198,7 +212,11 @@ impl Engine {
         if part.is_some_and(|part| part.part == SubresourceKind::Binding) {
             return Ok(new);
         }
-        metadata::dedup_owner_references(ctx, &mut new);
+        match change {
+            Change::Replace(_) => metadata::dedup_owner_references(ctx, &mut new),
+            // Upstream looks at the result of a patch only after admission, and words its warning so.
+            _ => metadata::dedup_admitted_owner_references(ctx, &mut new),
+        }
         if !is_applied {
             subresource::track(ctx, resource, part, Some(live), &mut new, schema)?;
         }
@@ -206,7 +224,7 @@ impl Engine {
         // Admission may change only what the request may.
         let mut new = target.merge_with_managers(new, live)?;
         metadata::preserve_immutable(&mut new, live)?;
-        metadata::dedup_owner_references(ctx, &mut new);
+        metadata::dedup_admitted_owner_references(ctx, &mut new);
         Ok(new)
     }
 
@@ -259,17 +277,16 @@ impl Engine {
         target: &Target,
         new: Value,
         kv: &KeyValue,
-        is_canonical: bool,
-        form: ResponseForm,
+        options: PersistOptions,
     ) -> Result<Attempt> {
         let resource = &target.resource;
         let goes = should_delete_during_update(&new, target);
         let stored = storage_version::stored(resource, new);
         if ctx.dry_run {
-            return Persisted::new(target, stored, Some(kv.mod_revision)).map(Attempt::Done);
+            return self.dry_run(target, stored, Some(kv.mod_revision)).await.map(Attempt::Done);
         }
         if !goes {
-            return self.persist(target, stored, Some(kv), is_canonical, form).await;
+            return self.persist(target, stored, Some(kv), options).await;
         }
         Ok(match self.storage.delete(storage_prefix(resource)?, &target.key(), kv.mod_revision).await? {
             Outcome::Done(revision) => Attempt::Done(Persisted::new(target, stored, Some(revision))?),
@@ -286,7 +303,9 @@ fn defaulted(target: &Target, mut new: Value, schema: &Schema, is_spec_final: bo
             target.resource.set_status_defaults(&mut new);
             stored_spec = new.get_mut("spec").and_then(Value::as_object_mut).map(std::mem::take);
         }
-        Some(SubresourceKind::Binding) => target.resource.set_status_defaults(&mut new),
+        Some(SubresourceKind::Binding | SubresourceKind::Status) => {
+            target.resource.set_status_defaults(&mut new)
+        }
         _ => target.resource.set_defaults(&mut new),
     }
     let mut new = normalize(new, schema)?;

@@ -15,9 +15,9 @@ use super::negotiate::{JSON, PROTOBUF, SERVED, YAML};
 use super::pacing;
 use crate::budget::{BODIES, Share, UNMETERED};
 use crate::engine::check_kind;
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::offload;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, Target};
 
 /// Timeout for reading a body, since the request holds a seat meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -94,6 +94,32 @@ pub(super) async fn whole(body: Body) -> Result<Bytes> {
 /// # Errors
 /// 400 if it is not a valid object of that kind; 415 for an unsupported media type.
 pub(super) fn decode(ctx: &RequestContext, content: &str, body: &[u8], schema: &Schema) -> Result<Value> {
+    decode_inspecting(ctx, content, body, schema, |_| ())
+}
+
+/// The same for the body of a PUT, in which an empty list of managedFields clears them.
+pub(super) fn replacement(
+    ctx: &RequestContext,
+    target: &Target,
+    content: &str,
+    body: &[u8],
+) -> Result<Value> {
+    let mut is_empty = false;
+    let inspect = |document: &Document| is_empty = document.has_empty_list(&["metadata", "managedFields"]);
+    let mut object = decode_inspecting(ctx, content, body, &*target.schema()?, inspect)?;
+    if is_empty {
+        target.reset_managed_fields(&mut object)?;
+    }
+    Ok(object)
+}
+
+fn decode_inspecting(
+    ctx: &RequestContext,
+    content: &str,
+    body: &[u8],
+    schema: &Schema,
+    inspect: impl FnOnce(&Document),
+) -> Result<Value> {
     let gvk = &schema.gvk;
     let refuse = |error: &dyn std::fmt::Display| {
         let message =
@@ -106,11 +132,36 @@ pub(super) fn decode(ctx: &RequestContext, content: &str, body: &[u8], schema: &
         check_kind(&said, gvk)?;
         return Ok(object);
     }
-    let document = Document::parse(body, syntax(content)?).map_err(|e| refuse(&e))?;
-    check_kind(&document.gvk(), gvk)?;
+    let document = Document::parse(body, syntax(content)?).map_err(|e| unrecognized(gvk, &e, body))?;
+    let said = document.gvk();
+    // The kind of a custom resource is a field to validate.
+    let is_custom = schema.object().is_some_and(|object| !object.typed);
+    if is_custom && !said.kind.is_empty() && said.kind != gvk.kind && said.api_version() == gvk.api_version()
+    {
+        let cause = Cause::invalid("kind", &said.kind.as_str().into(), format!("must be {}", gvk.kind));
+        let name = limits::quoted(crate::object::text(&document.into_value(), "metadata.name"));
+        return Err(Error::invalid_kind(&gvk.group, &limits::quoted(&said.kind), &name, &[cause]));
+    }
+    check_kind(&said, gvk)?;
+    inspect(&document);
     let (object, warnings) = document.decode(schema, ctx.validation).map_err(|e| refuse(&e))?;
     warnings.into_iter().for_each(|warning| ctx.warn(warning));
     Ok(object)
+}
+
+/// The error for a body whose kind cannot be read. It quotes the first bytes, in hex unless they look like JSON.
+fn unrecognized(wanted: &Gvk, error: &dyn std::fmt::Display, body: &[u8]) -> Error {
+    const QUOTED_BYTES: usize = 30;
+    let (start, rest) = body.split_at(body.len().min(QUOTED_BYTES));
+    let quoted = match start {
+        [] => "<empty>".to_owned(),
+        [b'{', ..] => String::from_utf8_lossy(start).into_owned(),
+        _ => start.iter().map(|byte| format!("{byte:02x}")).collect(),
+    };
+    let (kind, more) = (&wanted.kind, if rest.is_empty() { "" } else { " ..." });
+    Error::bad_request(format!(
+        "the object provided is unrecognized (must be of type {kind}): {error} ({quoted}{more})"
+    ))
 }
 
 /// Decodes protobuf as the kind that it declares, or as the given kind if it declares none.
@@ -137,8 +188,12 @@ pub(super) fn options(content: &str, body: &[u8], schema: &Schema) -> Result<Val
 /// # Errors
 /// 400 if it is malformed.
 pub(super) fn parse(body: &[u8], syntax: Syntax) -> Result<Value> {
-    let document = Document::parse(body, syntax).map_err(|e| Error::bad_request(e.to_string()))?;
-    Ok(document.into_value())
+    document(body, syntax).map(Document::into_value)
+}
+
+/// The same with its duplicate fields.
+pub(super) fn document(body: &[u8], syntax: Syntax) -> Result<Document> {
+    Document::parse(body, syntax).map_err(|e| Error::bad_request(e.to_string()))
 }
 
 /// Parses an apply configuration. No fields are added: those that were sent are what the manager owns.
@@ -151,9 +206,13 @@ pub(super) fn configuration(ctx: &RequestContext, body: &[u8], schema: &Schema) 
     check_kind(&document.gvk(), &schema.gvk)?;
     match (document.duplicates(), ctx.validation) {
         (None, _) | (_, FieldValidation::Ignore) => {}
-        (Some(twice), FieldValidation::Warn) => ctx.warn(twice.to_owned()),
+        (Some(_), FieldValidation::Warn) => {
+            document.duplicate_warnings().into_iter().for_each(|warning| ctx.warn(warning))
+        }
         (Some(twice), FieldValidation::Strict) => {
-            return Err(Error::bad_request(format!("error strict decoding YAML: {twice}")));
+            return Err(Error::bad_request(format!(
+                "error strict decoding YAML: error converting YAML to JSON: {twice}"
+            )));
         }
     }
     Ok(document.into_value())

@@ -2,6 +2,9 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints/discovery`.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use base64::Engine;
@@ -9,7 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::aggregation::{ApiServices, Backend};
+use crate::aggregation::{ApiServices, Backend, local_apis};
+use crate::resource::crd::version_priority;
 use crate::resource::{Registry, Resource};
 
 /// The local and the aggregated APIs.
@@ -22,15 +26,25 @@ pub(super) struct Served<'a> {
 impl<'a> Served<'a> {
     /// The groups in the order of discovery, each with its versions, the preferred one first.
     pub(super) fn groups(self) -> Vec<(&'a str, Vec<&'a str>)> {
-        let mut groups = self.registry.groups();
-        for api_service in self.api_services.iter() {
-            match groups.iter_mut().find(|(group, _)| *group == api_service.group) {
-                Some((_, versions)) if versions.contains(&api_service.version.as_str()) => {}
-                Some((_, versions)) => versions.push(&api_service.version),
-                None => groups.push((&api_service.group, vec![&api_service.version])),
-            }
+        let local = local_apis(self.registry).into_iter().map(|api| (api.group, api.version, api.priority));
+        let remote =
+            self.api_services.iter().map(|api| (api.group.as_str(), api.version.as_str(), api.priority));
+        let mut groups: BTreeMap<&str, BTreeMap<&str, (i64, i64)>> = BTreeMap::new();
+        for (group, version, priority) in local.chain(remote) {
+            groups.entry(group).or_default().insert(version, priority);
         }
-        groups
+        let mut groups = Vec::from_iter(groups);
+        groups.sort_by_cached_key(|(group, versions)| {
+            let is_first = matches!(*group, "" | "apiregistration.k8s.io");
+            Reverse((is_first, versions.values().map(|priority| priority.0).max()))
+        });
+        let sorted = groups.into_iter().map(|(group, priorities)| {
+            let mut versions: Vec<&str> = priorities.keys().copied().collect();
+            versions
+                .sort_by_cached_key(|version| (Reverse(priorities[version].1), version_priority(version)));
+            (group, versions)
+        });
+        sorted.collect()
     }
 }
 
@@ -44,6 +58,12 @@ pub(super) fn aggregated_version(headers: &HeaderMap) -> Option<&'static str> {
         }
         ["v2", "v2beta1"].into_iter().find(|version| has(&format!("v={version}")))
     })
+}
+
+/// Whether the client asks only for what this server itself serves.
+pub(super) fn excludes_peers(headers: &HeaderMap) -> bool {
+    let preferred = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok()?.split(',').next());
+    preferred.is_some_and(|clause| clause.split(';').any(|part| part.trim() == "profile=nopeer"))
 }
 
 /// `/api`: the versions of the core group.
@@ -125,7 +145,9 @@ fn sorted(resource: &Resource) -> Vec<Subresource> {
         verbs: one.verbs(),
     });
     let mut parts: Vec<Subresource> = stored.chain(connectors).collect();
-    parts.sort_by_key(|part| part.name);
+    if resource.custom.is_none() {
+        parts.sort_by_key(|part| part.name);
+    }
     parts
 }
 
@@ -190,9 +212,14 @@ pub(super) fn aggregated(served: Served<'_>, version: &str, core: bool) -> Value
                         Some((_, Backend::InProcess(api))) => entries(&api.registry, group, version),
                         Some((one, Backend::Service(_))) => one.entries(),
                     };
-                    let is_known = api_service.is_none_or(|api_service| api_service.is_available);
+                    let is_known = api_service.is_none_or(|api_service| api_service.is_fresh);
                     let freshness = if is_known { "Current" } else { "Stale" };
-                    json!({ "version": version, "resources": resources, "freshness": freshness })
+                    match resources.is_empty() {
+                        true => json!({ "version": version, "freshness": freshness }),
+                        false => {
+                            json!({ "version": version, "resources": resources, "freshness": freshness })
+                        }
+                    }
                 })
                 .collect();
             let metadata = match *group {

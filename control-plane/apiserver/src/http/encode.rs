@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use skiff_schema::protobuf;
 
-use super::negotiate::{Media, Representation, ResponseFormat, SERVED};
+use super::negotiate::{META_V1, META_V1BETA1, Media, Representation, ResponseFormat, SERVED};
 use crate::engine::{Persisted, ResponseForm, served};
 use crate::error::{Error, Result};
 use crate::object;
@@ -76,7 +76,7 @@ impl Encoder {
     }
 
     fn is_whole_json(&self) -> bool {
-        self.answer.media != Media::Protobuf && self.answer.form == Representation::Whole
+        self.answer.media == Media::Json && self.answer.form == Representation::Whole
     }
 
     /// The stored JSON, if it can be sent unchanged.
@@ -114,7 +114,7 @@ impl Encoder {
     /// Encodes an object in the served version.
     pub(super) fn object(&self, object: &Value) -> Result<Vec<u8>> {
         let shown = self.shown(object, true)?;
-        if self.answer.media == Media::Protobuf { binary(&shown) } else { object::to_json(&shown) }
+        encode(self.answer.media, &shown)
     }
 
     /// The negotiated representation of an object. With `columns`, a Table includes its column definitions.
@@ -216,7 +216,11 @@ pub(super) fn metadata(object: &Value, version: &str) -> Value {
 }
 
 pub(super) fn schema_of(object: &Value) -> Result<(&'static skiff_schema::Schema, skiff_schema::Gvk)> {
-    let gvk = skiff_schema::Gvk::of(object::text(object, "apiVersion"), object::text(object, "kind"));
+    let gvk = match (object::text(object, "apiVersion"), object::text(object, "kind")) {
+        // One type in both versions.
+        (META_V1BETA1, kind @ "PartialObjectMetadata") => skiff_schema::Gvk::of(META_V1, kind),
+        (api_version, kind) => skiff_schema::Gvk::of(api_version, kind),
+    };
     let schema = skiff_schema::Schemas::builtin().get(&gvk.group, &gvk.version, &gvk.kind);
     schema.map(|schema| (&**schema, gvk)).ok_or_else(|| Error::not_acceptable(SERVED))
 }
@@ -232,6 +236,14 @@ pub(super) fn is_unfit(object: &Value) -> bool {
         (object::text(object, "metadata.namespace"), object::text(object, "metadata.name"));
     tracing::error!(namespace, name, %error, "failed to encode an object in protobuf; it is omitted for protobuf clients");
     true
+}
+
+pub(super) fn encode(media: Media, object: &Value) -> Result<Vec<u8>> {
+    match media {
+        Media::Json => object::to_json(object),
+        Media::Yaml => Ok(skiff_schema::yaml::encode(object).into_bytes()),
+        Media::Protobuf => binary(object),
+    }
 }
 
 /// Encodes an object in protobuf, by its own kind.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use bytes::Bytes;
 use serde_json::{Value, json};
-use skiff_schema::protobuf;
+use skiff_schema::{protobuf, yaml};
 
 use super::encode::{Encoder, is_unfit, schema_of};
 use super::negotiate::{Media, Representation};
@@ -42,10 +42,10 @@ impl Encoder {
         }
         let (type_meta, mut chunks, mut chunk) = (self.type_meta(), Vec::new(), Vec::new());
         for (index, stored) in objects.into_iter().enumerate() {
-            if self.answer.media == Media::Protobuf {
-                chunk.extend(self.protobuf_item(&stored)?);
-            } else {
-                push_json(&mut chunk, index, &type_meta, &self.json_item(&stored)?);
+            match self.answer.media {
+                Media::Protobuf => chunk.extend(self.protobuf_item(&stored)?),
+                Media::Json => push_json(&mut chunk, index, type_meta.as_deref(), &self.json_item(&stored)?),
+                Media::Yaml => chunk.extend(yaml::encode(&vec![self.item(&stored)?].into()).into_bytes()),
             }
             if chunk.len() >= CHUNK_BYTES {
                 offload::hold(chunk.len())?;
@@ -57,7 +57,8 @@ impl Encoder {
                 let length = chunks.iter().map(Bytes::len).sum::<usize>() + chunk.len();
                 protobuf::list_envelope(&empty, schema_of(&empty)?.0, length).map_err(Error::internal)?
             }
-            _ => (json_start(&empty)?, JSON_END.to_vec()),
+            Media::Json => (json_start(&empty)?, JSON_END.to_vec()),
+            Media::Yaml => yaml_envelope(&empty, total > 0),
         };
         if chunks.is_empty() {
             return Ok([start, chunk, end].concat().into());
@@ -74,7 +75,7 @@ impl Encoder {
             while chunk.len() < CHUNK_BYTES
                 && let Some((index, stored)) = objects.next()
             {
-                push_json(&mut chunk, index, &type_meta, stored.json());
+                push_json(&mut chunk, index, type_meta.as_deref(), stored.json());
             }
             (!chunk.is_empty()).then(|| Bytes::from(chunk))
         });
@@ -94,27 +95,31 @@ impl Encoder {
         let (kind, version) = match self.answer.form {
             Representation::Table(version) => return self.table(version, meta, &[], true),
             Representation::Metadata(version) => ("PartialObjectMetadataList".to_owned(), version.to_owned()),
-            Representation::Whole => (format!("{}List", resource.kind), resource.api_version()),
+            Representation::Whole => (resource.list_kind(), resource.api_version()),
         };
         json!({ "kind": kind, "apiVersion": version, "metadata": meta, "items": [] })
     }
 
-    /// How the JSON of an object begins.
-    fn type_meta(&self) -> String {
-        let resource = &self.target.resource;
-        format!("{{\"kind\":{},\"apiVersion\":{},", json!(resource.kind), json!(resource.api_version()))
+    /// How the JSON of an object begins, if a list omits that. Custom resources keep it.
+    fn type_meta(&self) -> Option<String> {
+        let resource = Some(&self.target.resource).filter(|resource| resource.custom.is_none())?;
+        Some(format!("{{\"kind\":{},\"apiVersion\":{},", json!(resource.kind), json!(resource.api_version())))
     }
 
     fn json_item(&self, stored: &Stored) -> Result<Bytes> {
         if self.is_verbatim() {
             return Ok(stored.json().clone());
         }
+        object::to_json(&self.item(stored)?).map(Bytes::from)
+    }
+
+    fn item(&self, stored: &Stored) -> Result<Value> {
         let value = self.value(stored)?;
-        let json = match self.answer.form {
-            Representation::Table(version) => object::to_json(&self.row(version, &value)),
-            _ => object::to_json(&*self.shown(&value, false)?),
-        };
-        json.map(Bytes::from)
+        Ok(match self.answer.form {
+            Representation::Whole => value,
+            Representation::Table(version) => self.row(version, &value),
+            Representation::Metadata(_) => self.shown(&value, false)?.into_owned(),
+        })
     }
 
     /// Empty if the object does not fit its schema.
@@ -138,12 +143,21 @@ fn json_start(empty: &Value) -> Result<Vec<u8>> {
     Ok(json)
 }
 
+/// The YAML of an empty list before and after where its items would be.
+fn yaml_envelope(empty: &Value, has_items: bool) -> (Vec<u8>, Vec<u8>) {
+    let text = yaml::encode(empty);
+    match text.rsplit_once(" []\n").filter(|_| has_items) {
+        Some((start, end)) => (format!("{start}\n").into_bytes(), end.into()),
+        None => (text.into_bytes(), Vec::new()),
+    }
+}
+
 /// Appends an item, without the `kind` and `apiVersion` that its list implies.
-fn push_json(chunk: &mut Vec<u8>, index: usize, type_meta: &str, item: &[u8]) {
+fn push_json(chunk: &mut Vec<u8>, index: usize, type_meta: Option<&str>, item: &[u8]) {
     if index > 0 {
         chunk.push(b',');
     }
-    match item.strip_prefix(type_meta.as_bytes()) {
+    match type_meta.and_then(|type_meta| item.strip_prefix(type_meta.as_bytes())) {
         Some(rest) => {
             chunk.push(b'{');
             chunk.extend_from_slice(rest);

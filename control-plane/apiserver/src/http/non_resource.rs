@@ -6,11 +6,12 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde_json::Value;
-use skiff_kube::zpages::ZPages;
+use skiff_kube::zpages::{Format, ZPages};
 
 use super::discovery::{self, Served};
-use super::negotiate::{Media, ResponseFormat};
+use super::negotiate::ResponseFormat;
 use super::path::Parameters;
+use super::response::add_warnings;
 use super::{encode, plain, with_etag};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
@@ -27,7 +28,7 @@ impl ApiServer {
             return Err(Error::method_not_allowed());
         }
         let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let (registry, api_services) = (&*self.registry(), &*self.api_services.borrow().clone());
+        let (registry, api_services) = (&*self.published(), &*self.api_services.borrow().clone());
         let served = Served { registry, api_services };
         let document = match segments.as_slice() {
             [probe @ ("healthz" | "livez" | "readyz"), check @ ..] => {
@@ -42,7 +43,7 @@ impl ApiServer {
             }
             [page @ ("statusz" | "flagz")] => {
                 let paths = ["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version"];
-                return Ok(zpage(&self.zpages, page, parts, &paths));
+                return zpage(&self.zpages, page, parts, &paths);
             }
             ["version"] => Some(self.version.clone()),
             ["openid", "v1", "jwks"] => Some(self.tokens.public()),
@@ -50,7 +51,11 @@ impl ApiServer {
             ["api" | "apis"] => {
                 let core = segments == ["api"];
                 if let Some(version) = discovery::aggregated_version(&parts.headers) {
-                    let all = discovery::aggregated(served, version, core);
+                    let registry = match discovery::excludes_peers(&parts.headers) {
+                        true => self.published(),
+                        false => Box::pin(self.published_with_peers()).await,
+                    };
+                    let all = discovery::aggregated(Served { registry: &registry, ..served }, version, core);
                     let kind = format!(
                         "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
                     );
@@ -67,11 +72,8 @@ impl ApiServer {
         match document {
             Some(document) => {
                 let answer = ResponseFormat::wanted(&parts.headers).unwrap_or(ResponseFormat::PLAIN);
-                let text = match answer.media {
-                    // Some documents have no protobuf encoding.
-                    Media::Protobuf => encode::binary(&document).map(|text| (answer, text)),
-                    _ => Ok((answer, document.to_string().into_bytes())),
-                };
+                // Some documents have no protobuf encoding.
+                let text = encode::encode(answer.media, &document).map(|text| (answer, text));
                 let (answer, text) =
                     text.unwrap_or_else(|_| (ResponseFormat::PLAIN, document.to_string().into_bytes()));
                 Ok(plain(StatusCode::OK, answer.content_type(false), text))
@@ -104,11 +106,17 @@ fn paths(served: Served<'_>) -> Value {
 }
 
 /// `/flagz` or `/statusz`, which lists `paths`.
-pub(super) fn zpage(zpages: &ZPages, page: &str, parts: &Parts, paths: &[&str]) -> Response {
+pub(super) fn zpage(zpages: &ZPages, page: &str, parts: &Parts, paths: &[&str]) -> Result<Response> {
     let accept = parts.headers.get("accept").and_then(|value| value.to_str().ok()).unwrap_or("");
+    let format = Format::negotiate(page, accept)
+        .ok_or_else(|| Error::not_acceptable("application/json, application/yaml, text/plain"))?;
     let (content_type, text) = match page {
         "flagz" => zpages.flagz(accept),
         _ => zpages.statusz(accept, paths),
     };
-    plain(StatusCode::OK, content_type, text)
+    let mut response = plain(StatusCode::OK, content_type, text);
+    if format.is_deprecated() {
+        add_warnings(&mut response, &[format!("v1alpha1 of {page} is deprecated; use v1beta1")]);
+    }
+    Ok(response)
 }

@@ -123,7 +123,10 @@ pub(super) fn parse(
     info: &RequestInfo,
 ) -> Result<Option<ResourceCall>> {
     let Some((plural, rest)) = info.parts.split_first() else { return Ok(None) };
-    if info.path.trim_end_matches('/').contains("//") || rest.len() > 2 {
+    // Generated clients write an empty namespace for all namespaces. No other segment may be empty.
+    let empty_segments =
+        info.path.trim_end_matches('/').split('/').skip(1).filter(|segment| segment.is_empty());
+    if empty_segments.count() > usize::from(info.is_nested && info.namespace.is_empty()) || rest.len() > 2 {
         return Err(Error::unknown_resource());
     }
     let resource = registry.get(&info.group, &info.version, plural).ok_or_else(Error::unknown_resource)?;
@@ -132,7 +135,9 @@ pub(super) fn parse(
     let part = part.transpose()?;
     let namespace = if info.is_nested { info.namespace.as_str() } else { "" };
     // A namespaced resource needs a namespace in the path, except across all namespaces.
-    if resource.namespaced == namespace.is_empty() && (!resource.namespaced || !name.is_empty()) {
+    let fits_scope =
+        if resource.namespaced { !namespace.is_empty() || name.is_empty() } else { !info.is_nested };
+    if !fits_scope {
         return Err(Error::unknown_resource());
     }
     let watches = info.verb == Verb::Watch.name();
@@ -144,7 +149,7 @@ pub(super) fn parse(
     let needs_namespace = resource.namespaced && verb.writes() && namespace.is_empty();
     if needs_namespace {
         // Across all namespaces, only lists have a path.
-        let is_listed = resource.verbs.contains(&Verb::List.name());
+        let is_listed = resource.custom.is_none() && resource.verbs.contains(&Verb::List.name());
         return Err(if is_listed { Error::method_not_allowed() } else { Error::unknown_resource() });
     }
     if let Some(problem) = Names::Path.problem(name) {

@@ -32,7 +32,11 @@ pub(super) fn error_response(error: &Error, wanted: ResponseFormat) -> Response 
             Ok(text) => (negotiate::PROTOBUF, text),
             Err(_) => (negotiate::JSON, status.to_string().into_bytes()),
         },
-        _ => (negotiate::JSON, status.to_string().into_bytes()),
+        // A clause that asks for a Table or for metadata does not apply to a Status.
+        Media::Yaml if wanted.form == negotiate::Representation::Whole => {
+            (negotiate::YAML, skiff_schema::yaml::encode(&status).into_bytes())
+        }
+        Media::Json | Media::Yaml => (negotiate::JSON, status.to_string().into_bytes()),
     };
     let code = StatusCode::from_u16(error.code()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = plain(code, content_type, text);

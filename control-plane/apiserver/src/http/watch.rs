@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::ApiServer;
 use super::encode::Encoder;
+use super::negotiate::{JSON, Media, PROTOBUF};
 use super::path::Parameters;
 use super::response::error_response;
 use crate::budget::{EVENTS, Flow, UNMETERED};
@@ -93,6 +94,9 @@ pub(super) async fn answer(
     encoder: Encoder,
     parameters: &Parameters,
 ) -> Result<Response> {
+    if encoder.answer.media == Media::Yaml {
+        return Err(Error::not_acceptable(&format!("{JSON};stream=watch, {PROTOBUF};stream=watch")));
+    }
     let wanted = WatchOptions::read(&encoder, parameters)?;
     let datastore_lost = server.datastore_lost.lock().clone();
     // After a 429 client-go resumes its watch; after one that ends at once and empty, it lists everything again.
@@ -300,6 +304,10 @@ impl Watch {
     /// The final ERROR event.
     fn fail(&mut self, error: &Error) -> Option<Bytes> {
         self.ended = true;
+        // The client resumes under the new CRD.
+        if self.encoder.target.resource.is_replaced() {
+            return None;
+        }
         self.encoder.event_of("ERROR", &error.status(), self.first).ok().map(Bytes::from)
     }
 }

@@ -63,6 +63,13 @@ impl Resource {
     pub(crate) fn set_status_defaults(&self, object: &mut Value) {
         match self.typed() {
             Some(kind) => drop(kind.set_status_defaults(object)),
+            None if self.custom.is_some() => {
+                let Some(fields) = object.as_object_mut() else { return };
+                let mut only_status: Value = fields.shift_remove_entry("status").into_iter().collect();
+                self.set_defaults(&mut only_status);
+                fields
+                    .extend(only_status.get_mut("status").map(|status| ("status".to_owned(), status.take())));
+            }
             None => self.set_defaults(object),
         }
     }

@@ -14,7 +14,9 @@ use skiff_strategy::apiextensions::v1::{CustomResourceDefinitionNames, CustomRes
 use skiff_strategy::apiextensions::{Crd, CrdSpec, CrdVersion, CustomResourceValidator, is_builtin_group};
 
 use super::columns::{self, PrinterColumn};
-use super::{ALL_VERBS, Resource, SelectableField, Storage, Strategy, Subresource, SubresourceKind};
+use super::{
+    ALL_VERBS, Registry, Resource, SelectableField, Storage, Strategy, Subresource, SubresourceKind,
+};
 use crate::client_config::WebhookClientConfig;
 use crate::error::{Cause, Error, Result};
 use crate::object;
@@ -30,7 +32,7 @@ pub struct Custom {
     /// Its structural schema.
     pub schema: Arc<Schema>,
     validator: CustomResourceValidator,
-    /// The schema has defaults, which also apply on read.
+    /// The schema has defaults, which also apply to objects that are stored in this version.
     pub has_defaults: bool,
     /// Its `additionalPrinterColumns`.
     pub columns: Vec<PrinterColumn>,
@@ -42,6 +44,8 @@ pub struct Custom {
     pub(crate) conversion: Conversion,
     /// The CRD's `spec.preserveUnknownFields`, which only one that was created through `v1beta1` can have.
     pub(super) preserves_unknown_fields: bool,
+    /// The schemas of all versions of the CRD.
+    pub(super) schemas: Arc<[Arc<Schema>]>,
     /// The CRD's versions that are not served; admission rules that name them still match.
     pub(super) unserved: Vec<Arc<Resource>>,
     /// The CRD is being deleted. It is set in place, since replacing the resource would end its watches.
@@ -55,8 +59,8 @@ pub struct Custom {
 pub(crate) enum Conversion {
     /// `None`: only `apiVersion` changes.
     Names,
-    /// `Webhook`.
-    Webhook(WebhookClientConfig),
+    /// `Webhook`, with the first of its `conversionReviewVersions` that is known.
+    Webhook(WebhookClientConfig, &'static str),
 }
 
 /// The field paths of a CRD's scale subresource.
@@ -90,13 +94,32 @@ impl Custom {
         }
     }
 
-    fn new(spec: &CrdSpec, version: &CrdVersion, kind: &str) -> Result<Custom, SchemaError> {
+    fn new(
+        spec: &CrdSpec,
+        version: &CrdVersion,
+        names: &CustomResourceDefinitionNames,
+    ) -> Result<Custom, SchemaError> {
         let anything = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
         let schema = version.root().map_or(&anything, |root| root.0);
         let path = |path: &str| path.trim_start_matches('.').to_owned();
         let conversion = spec.conversion.as_ref().filter(|conversion| conversion.strategy == "Webhook");
+        let preserves_unknown_fields = spec.preserve_unknown_fields == Some(true);
+        let mut source = schema.clone();
+        if preserves_unknown_fields {
+            preserve_unknown_fields(&mut source);
+        }
+        if let Some((root, fields)) = source.as_object_mut().zip(version.selectable_fields.as_ref()) {
+            let fields = fields.iter().map(|field| json!({ "fieldPath": path(&field.json_path) }));
+            root.insert("x-kubernetes-selectable-fields".to_owned(), fields.collect());
+        }
+        let compile = |source| Schema::custom(Gvk::new(&spec.group, &version.name, &names.kind), source);
+        // A schema from `v1beta1` need not be structural. It then only validates.
+        let compiled = match compile(&source) {
+            Err(_) if preserves_unknown_fields => compile(&anything)?,
+            compiled => compiled?,
+        };
         Ok(Custom {
-            schema: Arc::new(Schema::custom(Gvk::new(&spec.group, &version.name, kind), schema)?),
+            schema: Arc::new(compiled.with_list_kind(names.list_kind.clone())),
             validator: CustomResourceValidator::new(schema, version.scale())?,
             has_defaults: version
                 .root()
@@ -109,14 +132,39 @@ impl Custom {
             }),
             deprecation_warning: deprecation_warning(spec, version),
             conversion: conversion.map_or(Conversion::Names, |conversion| {
-                let config = conversion.webhook.as_ref().map(|webhook| &webhook.client_config);
-                Conversion::Webhook(WebhookClientConfig::read(&json!(config)))
+                let webhook = json!(conversion.webhook);
+                let mut accepted = webhook["conversionReviewVersions"].as_array().into_iter().flatten();
+                let known = accepted
+                    .find_map(|accepted| ["v1", "v1beta1"].into_iter().find(|known| accepted == known));
+                Conversion::Webhook(
+                    WebhookClientConfig::read(&webhook["clientConfig"]),
+                    known.unwrap_or("v1"),
+                )
             }),
-            preserves_unknown_fields: spec.preserve_unknown_fields == Some(true),
+            preserves_unknown_fields,
+            schemas: Arc::default(),
             unserved: Vec::new(),
             terminating: AtomicBool::new(false),
             replaced: AtomicBool::new(false),
         })
+    }
+}
+
+/// Turns off pruning in every object of a schema.
+fn preserve_unknown_fields(schema: &mut Value) {
+    let is_object = schema["type"] == "object";
+    let Some(keywords) = schema.as_object_mut() else { return };
+    if is_object {
+        keywords.insert("x-kubernetes-preserve-unknown-fields".to_owned(), true.into());
+    }
+    for (keyword, value) in keywords {
+        match (keyword.as_str(), value) {
+            ("properties", Value::Object(properties)) => {
+                properties.values_mut().for_each(preserve_unknown_fields)
+            }
+            ("items" | "additionalProperties", schema) => preserve_unknown_fields(schema),
+            _ => {}
+        }
     }
 }
 
@@ -151,16 +199,32 @@ pub(crate) fn version_priority(version: &str) -> impl Ord + use<> {
 /// Whether a CRD's group and plural are a storage prefix of their own. A stored CRD may never have been validated.
 fn has_own_prefix(spec: &CrdSpec) -> bool {
     let is_label = skiff_apimachinery::validation::dns1123_label(&spec.names.plural).is_empty();
-    is_label && spec.group.contains('.') && !is_builtin_group(&spec.group)
+    is_label && spec.group.contains('.') && !has_builtin(spec, |builtin| builtin.plural == spec.names.plural)
+}
+
+/// Whether a CRD's group has such a built-in resource.
+fn has_builtin(spec: &CrdSpec, matches: impl Fn(&Resource) -> bool) -> bool {
+    is_builtin_group(&spec.group)
+        && Registry::builtin().iter().any(|builtin| builtin.group == spec.group && matches(builtin))
 }
 
 /// The resources of a CRD under its accepted names, one for each served version whose schema compiles.
 pub(crate) fn resources(crd: &Crd, names: &CustomResourceDefinitionNames) -> Vec<Resource> {
-    let versions =
-        |served| crd.spec.versions.iter().flatten().filter(move |version| version.served == served);
-    let unserved = versions(false).filter_map(|version| resource(&crd.spec, version, names));
-    let unserved: Vec<_> = unserved.map(Arc::new).collect();
-    versions(true).filter_map(|version| build(&crd.spec, version, names, unserved.clone())).collect()
+    let spec = &crd.spec;
+    let versions = spec.versions.iter().flatten();
+    let compiled: Vec<_> =
+        versions.filter_map(|version| Some((version, compile(spec, version, names)?))).collect();
+    let schemas: Arc<[_]> = compiled.iter().map(|(_, custom)| custom.schema.clone()).collect();
+    // A built-in group version hides that of a CRD.
+    let (served, unserved): (Vec<_>, Vec<_>) = compiled.into_iter().partition(|(version, _)| {
+        version.served && !has_builtin(spec, |builtin| builtin.version == version.name)
+    });
+    let build = |(version, custom): (&CrdVersion, Custom), unserved| {
+        build(spec, version, names, Custom { schemas: schemas.clone(), unserved, ..custom })
+    };
+    let unserved: Vec<_> =
+        unserved.into_iter().filter_map(|one| build(one, Vec::new())).map(Arc::new).collect();
+    served.into_iter().filter_map(|one| build(one, unserved.clone())).collect()
 }
 
 /// The resource of one version, served or not.
@@ -169,21 +233,25 @@ pub(crate) fn resource(
     version: &CrdVersion,
     names: &CustomResourceDefinitionNames,
 ) -> Option<Resource> {
-    build(spec, version, names, Vec::new())
+    build(spec, version, names, compile(spec, version, names)?)
+}
+
+fn compile(spec: &CrdSpec, version: &CrdVersion, names: &CustomResourceDefinitionNames) -> Option<Custom> {
+    let (group, plural) = (&spec.group, &spec.names.plural);
+    Custom::new(spec, version, names)
+        .inspect_err(|error| tracing::warn!(%error, group, plural, version = version.name, "failed to compile the schema of a CustomResourceDefinition; the version is not served"))
+        .ok()
 }
 
 fn build(
     spec: &CrdSpec,
     version: &CrdVersion,
     names: &CustomResourceDefinitionNames,
-    unserved: Vec<Arc<Resource>>,
+    custom: Custom,
 ) -> Option<Resource> {
     let storage =
         spec.versions.iter().flatten().find(|version| version.storage).filter(|_| has_own_prefix(spec))?;
     let (group, plural) = (&spec.group, &spec.names.plural);
-    let custom = Custom::new(spec, version, &names.kind)
-        .inspect_err(|error| tracing::warn!(%error, group, plural, version = version.name, "failed to compile the schema of a CustomResourceDefinition; the version is not served"))
-        .ok()?;
     let subresources = [
         version.has_status().then_some(Subresource { name: "status", part: SubresourceKind::Status }),
         version.scale().map(|_| Subresource { name: "scale", part: SubresourceKind::Scale }),
@@ -210,11 +278,20 @@ fn build(
         fields: fields.collect(),
         columns: columns::NAMED,
         strategy: Strategy::COUNTED,
-        custom: Some(Arc::new(Custom { unserved, ..custom })),
+        custom: Some(Arc::new(custom)),
     })
 }
 
 impl Resource {
+    pub(crate) fn list_kind(&self) -> String {
+        self.custom.as_ref().map_or_else(|| format!("{}List", self.kind), |custom| custom.schema.list_kind())
+    }
+
+    /// Whether its CRD has changed or is gone.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.custom.as_ref().is_some_and(|custom| custom.replaced.load(Ordering::Acquire))
+    }
+
     /// Refuses to create a custom resource whose CRD is terminating.
     pub(crate) fn check_crd_is_live(&self, name: &str) -> Result<()> {
         match self.custom.as_ref().is_some_and(|custom| custom.terminating.load(Ordering::Acquire)) {
@@ -281,7 +358,7 @@ mod tests {
     fn each_served_version_becomes_a_resource() {
         let all = served("example.com", "trains");
         let [v1, beta] = all.as_slice() else { panic!("{all:?}") };
-        assert_eq!((v1.subresources.len(), v1.is_plain()), (2, false));
+        assert_eq!((v1.subresources.len(), v1.is_plain()), (2, true));
         let custom = v1.custom.as_ref().unwrap();
         assert_eq!(custom.columns[0].cell(&json!({ "spec": { "cars": 5 } }), 0), 5);
         let causes = custom.validate(&json!({ "metadata": { "name": "a" }, "spec": { "cars": 0 } }), None);
@@ -295,9 +372,11 @@ mod tests {
     /// Its objects would be the secrets of a namespace.
     #[test]
     fn a_crd_cannot_use_the_storage_prefix_of_other_objects() {
-        for (group, plural) in
-            [("secrets", "kube-system"), ("services", "specs"), ("apiextensions.k8s.io", "x")]
-        {
+        for (group, plural) in [
+            ("secrets", "kube-system"),
+            ("services", "specs"),
+            ("apiextensions.k8s.io", "customresourcedefinitions"),
+        ] {
             assert!(served(group, plural).is_empty(), "{group}");
         }
     }

@@ -18,6 +18,7 @@ mod connect;
 pub(crate) mod crd;
 mod pruning;
 mod registry;
+mod runtime_config;
 pub mod strategy;
 mod table;
 
@@ -33,6 +34,7 @@ pub use connect::Connector;
 pub(crate) use crd::Conversion;
 pub use crd::{Custom, Scale};
 pub use registry::Registry;
+pub use runtime_config::RuntimeConfig;
 pub use strategy::{Names, Strategy};
 
 use crate::error::{Cause, Result};
@@ -173,13 +175,10 @@ impl Resource {
         }
     }
 
-    /// Whether stored objects can be served without conversion or defaulting.
+    /// Whether objects that were read from storage can be served as they are.
     #[must_use]
     pub fn is_plain(&self) -> bool {
-        match &self.custom {
-            Some(custom) => !custom.has_defaults,
-            None => self.strategy.conversion.is_none(),
-        }
+        self.strategy.conversion.is_none()
     }
 
     /// The group-qualified name used in messages: `pods`, `deployments.apps`.

@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/util/webhook`.
 
+mod discovery;
 mod front_proxy;
 mod tls;
 mod transport;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -23,12 +24,13 @@ use skiff_apimachinery::limits::{self, Meter};
 use skiff_strategy::core::service::IpFamily;
 
 pub use front_proxy::FrontProxy;
+pub(crate) use front_proxy::RetiredCas;
 pub(crate) use tls::client_tls;
-use transport::Transport;
+pub(crate) use transport::Transport;
 
 use crate::cache::{Caches, ConversionClient};
-use crate::client_config::{Location, WebhookClientConfig};
-use crate::egress::{EgressSelector, EgressSelectorMode, NodeDialer};
+use crate::client_config::{Location, WebhookClientConfig, is_loopback};
+use crate::egress::{Dialer, Dialers, EgressSelector, EgressSelectorMode, NodeDialer};
 use crate::error::{Error, Result};
 use crate::object;
 use crate::request::deadline;
@@ -40,6 +42,9 @@ const MAX_CLIENTS: usize = 64;
 const MAX_RESPONSE_BYTES: usize = limits::BYTES;
 /// Maximum endpoints of a Service that are tried.
 const MAX_ENDPOINTS: usize = 8;
+/// Whom this server asks an aggregated API server as.
+const AGGREGATOR: &[(&str, &str)] =
+    &[("x-remote-user", "system:kube-aggregator"), ("x-remote-group", "system:masters")];
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,6 +56,7 @@ pub(crate) struct WebhookClient {
     proxy: Mutex<Option<FrontProxy>>,
     dialer: Mutex<Option<Arc<dyn NodeDialer>>>,
     mode: EgressSelectorMode,
+    dialers: Dialers,
 }
 
 /// An address at which a Service is served.
@@ -71,8 +77,21 @@ pub(crate) struct Unreachable {
     pub(crate) message: String,
 }
 
+impl Unreachable {
+    fn failed_check(url: &str, problem: &str) -> Unreachable {
+        Unreachable {
+            reason: "FailedDiscoveryCheck",
+            message: format!("failing or missing response from {url}: {problem}"),
+        }
+    }
+}
+
 impl WebhookClient {
-    pub(crate) fn new(registry: &Registry, mode: EgressSelectorMode) -> Result<WebhookClient> {
+    pub(crate) fn new(
+        registry: &Registry,
+        mode: EgressSelectorMode,
+        dialers: Dialers,
+    ) -> Result<WebhookClient> {
         let get =
             |group, plural| registry.get(group, "v1", plural).cloned().ok_or_else(Error::unknown_resource);
         let (services, slices) = (get("", "services")?, get("discovery.k8s.io", "endpointslices")?);
@@ -82,7 +101,8 @@ impl WebhookClient {
             clients: Mutex::default(),
             proxy: Mutex::default(),
             dialer: Mutex::default(),
-            mode,
+            mode: if dialers.cluster.is_some() { EgressSelectorMode::Disabled } else { mode },
+            dialers,
         })
     }
 
@@ -92,7 +112,8 @@ impl WebhookClient {
     }
 
     pub(crate) fn egress(&self) -> Option<EgressSelector> {
-        self.dialer.lock().clone().map(|nodes| EgressSelector { mode: self.mode, nodes })
+        let direct = self.dialers.cluster.clone().unwrap_or_default();
+        self.dialer.lock().clone().map(|nodes| EgressSelector { mode: self.mode, nodes, direct })
     }
 
     /// Replaces the front-proxy certificate presented to aggregated API servers.
@@ -122,6 +143,9 @@ impl WebhookClient {
         let with_url = |problem: String| format!("Post {url:?}: {problem}");
         let client = self.transport(caches, endpoint).await.map_err(|why| with_url(why.message))?;
         let mut headers = headers(&[("content-type", "application/json")]);
+        if let Some(value) = endpoint.credentials.as_ref().and_then(|own| own.authorization.clone()) {
+            headers.insert(header::AUTHORIZATION, value);
+        }
         skiff_tracing::inject(&mut headers);
         let call = client.send(Method::POST, &url, headers, review.to_string().into());
         read_response(call, timeout).await.map_err(&with_url)
@@ -140,13 +164,8 @@ impl WebhookClient {
     ) -> Result<Json, Unreachable> {
         let url = format!("{}{path}", endpoint.url().trim_end_matches('/'));
         let client = self.transport(caches, endpoint).await?;
-        let identity =
-            headers(&[("x-remote-user", "system:kube-aggregator"), ("x-remote-group", "system:masters")]);
-        let call = client.send(Method::GET, &url, identity, Bytes::new());
-        read_response(call, timeout).await.map_err(|problem| Unreachable {
-            reason: "FailedDiscoveryCheck",
-            message: format!("failing or missing response from {url}: {problem}"),
-        })
+        let call = client.send(Method::GET, &url, headers(AGGREGATOR), Bytes::new());
+        read_response(call, timeout).await.map_err(|problem| Unreachable::failed_check(&url, &problem))
     }
 
     /// The transport for a client config, reused while its endpoints stay the same.
@@ -169,7 +188,12 @@ impl WebhookClient {
             return Ok(client.clone());
         }
         let proxy = if endpoint.uses_front_proxy { self.proxy.lock().clone() } else { None };
-        let client = client(endpoint, &key.1, proxy.as_ref(), self.egress().map(|egress| egress.nodes));
+        let direct = match endpoint.location {
+            Location::Url(_) => self.dialers.control_plane.clone(),
+            Location::Service { .. } => self.dialers.cluster.clone().unwrap_or_default(),
+        };
+        let client =
+            client(endpoint, &key.1, proxy.as_ref(), self.egress().map(|egress| egress.nodes), direct);
         let client = client.map_err(|message| Unreachable { reason: "FailedDiscoveryCheck", message })?;
         let mut clients = self.clients.lock();
         if clients.len() >= MAX_CLIENTS {
@@ -257,7 +281,8 @@ impl ConversionClient for WebhookClient {
         let mut answer = self.post(caches, endpoint, review, timeout).await?;
         let response = answer.get_mut("response").map(Json::take).unwrap_or_default();
         let expected = &review["request"]["uid"];
-        if response["uid"] != *expected {
+        // `v1beta1` does not require it.
+        if response["uid"] != *expected && review["apiVersion"] != "apiextensions.k8s.io/v1beta1" {
             return Err(format!("expected response.uid={expected}, got {}", response["uid"]));
         }
         Ok(response)
@@ -303,7 +328,12 @@ async fn read_response(
     let read = async {
         let answer = call.await?;
         if !answer.status().is_success() {
-            return Err(format!("unexpected response status {}", answer.status()));
+            let what = if answer.status().is_client_error() {
+                "the server rejected our request with"
+            } else {
+                "unexpected response"
+            };
+            return Err(format!("{what} status {}", answer.status()));
         }
         let (mut pieces, mut body) = (answer.into_body().into_data_stream(), Vec::new());
         while let Some(piece) =
@@ -336,20 +366,27 @@ fn client(
     endpoint: &WebhookClientConfig,
     ready: &[ReadyEndpoint],
     proxy: Option<&FrontProxy>,
-    dialer: Option<Arc<dyn NodeDialer>>,
+    nodes: Option<Arc<dyn NodeDialer>>,
+    direct: Dialer,
 ) -> Result<Transport, String> {
     let url = Url::parse(&endpoint.url()).map_err(|error| error.to_string())?;
     if url.scheme() != "https" {
         return Err("webhooks and aggregated API servers must use https".to_owned());
     }
     let identity = proxy.map(|proxy| (proxy.certificate.as_bytes(), proxy.key.as_bytes()));
-    let tls = client_tls((!endpoint.insecure_skip_tls_verify).then_some(&endpoint.ca_bundle), identity)?;
-    if let Some(dialer) = dialer.filter(|_| ready.iter().any(|ready| ready.node.is_some())) {
-        return Ok(Transport::tunnelled(dialer, ready, tls));
+    let identity = identity.or_else(|| endpoint.credentials.as_ref()?.identity());
+    let mut tls = client_tls((!endpoint.insecure_skip_tls_verify).then_some(&endpoint.ca_bundle), identity)?;
+    if direct.is_proxy() || nodes.is_some() && ready.iter().any(|ready| ready.node.is_some()) {
+        return Ok(Transport::tunnelled(nodes, direct, ready, tls));
+    }
+    let is_external = matches!(endpoint.location, Location::Url(_)) && !endpoint.uses_front_proxy;
+    // Elsewhere, the many connections of HTTP/1.1 spread the calls over the backends of a load balancer.
+    if is_external && is_loopback(url.as_str()) {
+        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     }
     let addresses: Vec<SocketAddr> = ready.iter().map(|ready| ready.address).collect();
     let mut builder = skiff_tls::https::direct(tls).connect_timeout(CONNECT_TIMEOUT);
-    if matches!(endpoint.location, Location::Url(_)) {
+    if is_external {
         builder = skiff_tls::proxy::from_environment(builder);
     }
     if let (Some(host), false) = (url.host_str(), addresses.is_empty()) {

@@ -12,7 +12,7 @@ use skiff_test_support::wait::expect_that;
 use crate::client::{Reply, Server, text};
 use crate::webhooks::{block_deletion, program};
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+pub(crate) const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const TRAINS: &str = "/apis/example.com/v1/namespaces/default/trains";
 
 fn definition() -> Value {
@@ -88,7 +88,7 @@ async fn a_defined_resource_is_like_all_others() {
     let server = server().await;
     let found = server.get("/apis/example.com/v1").await.good();
     let names: Vec<&str> = found["resources"].as_array().unwrap().iter().map(|r| text(r, "/name")).collect();
-    assert_eq!(names, ["trains", "trains/scale", "trains/status"]);
+    assert_eq!(names, ["trains", "trains/status", "trains/scale"]);
     let group = server.get("/apis/example.com").await.good();
     assert_eq!(text(&group, "/preferredVersion/version"), "v1");
     assert!(
@@ -223,7 +223,7 @@ async fn a_program_of_the_users_converts_between_versions() {
     assert_eq!(told["object"]["spec"]["cars"], json!(["car 1", "car 2"]), "a watch sees its own version");
     let made = json!({ "apiVersion": "example.com/v2", "kind": "Train", "metadata": { "name": "b" }, "spec": { "cars": ["x", "y", "z"] } });
     let made = server.post(&newer, made).await.good();
-    assert_eq!(made["spec"]["cars"], json!(["x", "y", "z"]));
+    assert_eq!(made["spec"]["cars"], json!(["car 1", "car 2", "car 3"]), "the response is read back");
     let kept = server.get(&format!("{TRAINS}/b")).await.good();
     assert_eq!((&kept["spec"]["cars"], text(&kept, "/metadata/annotations/converted")), (&json!(3), "yes"));
     let patch = r#"{"spec":{"cars":["only"]}}"#;
@@ -302,7 +302,7 @@ async fn stored_objects_are_pruned_on_read() {
     let mut events = server.watch(&format!("{TRAINS}?watch=1")).await;
     assert_eq!(events.next().await.unwrap()["object"]["spec"]["stops"], pruned);
     let beta = server.get(&format!("{}/a", TRAINS.replace("/v1/", "/v1beta1/"))).await.good();
-    assert_eq!(beta["spec"]["stops"][0]["minute"], 5, "this version still has the field");
+    assert_eq!(beta["spec"]["stops"], pruned, "though this version still has the field");
     let labelled = server
         .patch(&format!("{TRAINS}/a"), "merge-patch+json", r#"{"metadata":{"labels":{"a":"b"}}}"#)
         .await;
@@ -310,7 +310,7 @@ async fn stored_objects_are_pruned_on_read() {
 }
 
 /// Waits until a CRD has a condition with this reason.
-async fn until_reason(server: &Server, name: &str, reason: &str) {
+pub(crate) async fn until_reason(server: &Server, name: &str, reason: &str) {
     let mut events =
         server.watch(&format!("{DEFINITIONS}?watch=1&fieldSelector=metadata.name%3D{name}")).await;
     while !events.next().await.unwrap()["object"]["status"]["conditions"].to_string().contains(reason) {}

@@ -59,7 +59,12 @@ fn schema(line: &str, names: &Names<'_>) -> Option<Arc<Schema>> {
     let mut words = line.strip_prefix("kind ")?.split(' ');
     let (group, version, kind, name) = (words.next()?, words.next()?, words.next()?, words.next()?);
     let gvk = Gvk::new(if group == "-" { "" } else { group }, version, kind);
-    Some(Arc::new(Schema { gvk, root: crate::Type::Object(names.get(name)?.clone()), source: None }))
+    Some(Arc::new(Schema {
+        gvk,
+        root: crate::Type::Object(names.get(name)?.clone()),
+        source: None,
+        list_kind: None,
+    }))
 }
 
 #[cfg(test)]

@@ -36,6 +36,15 @@ pub(super) enum FieldProblem {
     Duplicate,
 }
 
+/// The steps in which upstream decodes a custom resource, and so the order of its problems.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Parsing,
+    Metadata,
+    Pruning,
+    EmbeddedMetadata,
+}
+
 #[derive(Default)]
 pub(super) struct Decoder<'s> {
     path: Vec<Step<'s>>,
@@ -45,11 +54,13 @@ pub(super) struct Decoder<'s> {
     /// How many zero values may still be filled in.
     room: usize,
     /// Unknown and duplicate fields, in the order of the text.
-    pub(super) problems: Vec<(FieldProblem, String)>,
+    pub(super) problems: Vec<(Stage, String)>,
     /// The first value that does not fit its type.
     pub(super) error: Option<String>,
     /// Whether normalizing in place has changed more than the order of fields.
     pub(super) has_changed: bool,
+    /// Whether errors are worded as by `runtime.UnstructuredConverter`, not as by the JSON decoder.
+    pub(super) is_converter: bool,
 }
 
 impl<'s> Decoder<'s> {
@@ -198,9 +209,10 @@ impl<'s> Decoder<'s> {
     /// The object of a custom resource: as it was written, without what is unknown.
     fn untyped(&mut self, fields: Vec<(String, Node)>, object: &'s Object) -> Value {
         let mut map = Map::with_capacity(fields.len());
+        let mut pruned = HashSet::new();
         for (name, node) in fields {
             let field = object.field(&name);
-            if map.contains_key(&name) {
+            if map.contains_key(&name) || pruned.contains(&name) {
                 self.problem(FieldProblem::Duplicate, &name);
             }
             let value = match field {
@@ -208,6 +220,7 @@ impl<'s> Decoder<'s> {
                 None if object.open => self.at(Step::Key(name.clone()), |at| at.any(node)),
                 None => {
                     self.problem(FieldProblem::Unknown, &name);
+                    pruned.insert(name);
                     continue;
                 }
             };
@@ -254,7 +267,17 @@ impl<'s> Decoder<'s> {
         };
         let problem = format!("{what} field {:?}", path.trim_start_matches('.'));
         if self.told.insert(problem.clone()) {
-            self.problems.push((cause, problem));
+            self.problems.push((self.stage(cause), problem));
+        }
+    }
+
+    fn stage(&self, cause: FieldProblem) -> Stage {
+        let is_metadata = |step: &Step<'_>| matches!(step, Step::Field(_, Field { ty: Type::Object(object), .. }) if object.typed);
+        match (cause, self.path.iter().position(is_metadata)) {
+            (FieldProblem::Duplicate, _) => Stage::Parsing,
+            (FieldProblem::Unknown, Some(0)) => Stage::Metadata,
+            (FieldProblem::Unknown, None) => Stage::Pruning,
+            (FieldProblem::Unknown, Some(_)) => Stage::EmbeddedMetadata,
         }
     }
 
@@ -268,7 +291,10 @@ impl<'s> Decoder<'s> {
         let named = alias.and_then(|field| field.named.clone()).filter(|_| entered == 0);
         let alias = alias.and_then(|field| field.alias.as_deref());
         let wanted = named.unwrap_or_else(|| go_type(ty, alias));
-        self.fail(kind, wanted);
+        match conversion_error(&kind, ty, &wanted).filter(|_| self.is_converter) {
+            Some(error) => drop(self.error.get_or_insert(error)),
+            None => self.fail(kind, wanted),
+        }
     }
 
     fn fail(&mut self, kind: String, wanted: String) {
@@ -279,11 +305,44 @@ impl<'s> Decoder<'s> {
         let route: Vec<&str> = fields.clone().map(|(_, field)| field.route.as_str()).collect();
         let owner = fields.next_back().map_or("", |(object, _)| object.go_name());
         let owner = owner.rsplit('.').next().unwrap_or_default();
+        // Only the metadata of an embedded resource lies that deep within a custom resource.
+        let embedded = match self
+            .path
+            .iter()
+            .filter(|step| matches!(step, Step::Field(object, _) if !object.typed))
+            .count()
+        {
+            0 | 1 => String::new(),
+            depth => format!("{}: Invalid value: ", route[..depth].join(".")),
+        };
         let route = route.join(".");
         self.error.get_or_insert_with(|| {
-            format!("json: cannot unmarshal {kind} into Go struct field {owner}.{route} of type {wanted}")
+            format!("{embedded}json: cannot unmarshal {kind} into Go struct field {owner}.{route} of type {wanted}")
         });
     }
+}
+
+/// What the unstructured converter says of a value of this [`kind`]; `None` where it leaves the type to JSON.
+fn conversion_error(kind: &str, ty: &Type, wanted: &str) -> Option<String> {
+    let found = match kind {
+        "number" => "int64",
+        "array" => "slice",
+        "object" => "map",
+        other => other,
+    };
+    Some(match (ty, kind) {
+        (Type::Map(_), _) => format!("cannot restore map from {found}"),
+        (Type::List(_), _) => format!("cannot restore slice from {found}"),
+        (Type::Object(_), _) => format!("cannot restore struct from: {found}"),
+        (Type::Scalar(Scalar::String), "number") => format!("cannot convert {found} to {wanted}"),
+        (
+            Type::Scalar(Scalar::String | Scalar::Bool | Scalar::Int32 | Scalar::Int64),
+            "number" | "string" | "bool" | "array" | "object",
+        ) => {
+            format!("unrecognized type: {}", go_type(ty, None))
+        }
+        _ => return None,
+    })
 }
 
 /// What a value is called in errors.

@@ -10,6 +10,7 @@ const TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime";
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 const METADATA: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+const SCHEMA_PROPS: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 /// What users ask of objects whose kind they have defined themselves.
 const OF_METADATA: [(&str, &str); 14] = [
     (
@@ -95,7 +96,14 @@ impl Definitions {
         for field in &object.fields {
             let known = OF_METADATA.iter().find(|(name, _)| object.name == METADATA && field.name == *name);
             let description = known.map(|(_, description)| *description);
-            properties.insert(field.name.clone(), self.field(field, description));
+            let mut definition = self.field(field, description);
+            // In a CRD's schema, these are any JSON and not an object.
+            match field.name.as_str() {
+                "default" | "example" if object.name == SCHEMA_PROPS => definition = json!({}),
+                "enum" if object.name == SCHEMA_PROPS => definition["items"] = json!({}),
+                _ => {}
+            }
+            properties.insert(field.name.clone(), definition);
         }
         let mut definition = Map::new();
         definition.insert("type".into(), "object".into());
@@ -132,7 +140,7 @@ impl Definitions {
             extras.insert("default".into(), default);
         }
         let (merge, retain) = (field.patch.merge, field.patch.retain_keys);
-        let strategies = [(merge, "merge"), (retain, "retainKeys")];
+        let strategies = [(merge, "merge"), (retain, "retainKeys"), (field.patch_replaces, "replace")];
         let strategies: Vec<&str> =
             strategies.iter().filter(|(set, _)| *set).map(|(_, name)| *name).collect();
         if let Some(key) = &field.patch.key {

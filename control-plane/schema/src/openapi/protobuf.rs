@@ -159,9 +159,9 @@ fn extension(out: &mut Writer, tag: u32, name: &str, value: &Value) {
     });
 }
 
-/// Any value, as YAML: JSON is that too.
+/// Any value, as YAML.
 fn any(out: &mut Writer, value: &Value) {
-    out.bytes(2, value.to_string().as_bytes());
+    out.bytes(2, crate::yaml::encode(value).as_bytes());
 }
 
 fn text(out: &mut Writer, tag: u32, value: &Value) {
@@ -201,7 +201,7 @@ mod tests {
     fn definitions_have_names_types_and_extensions() {
         let document = json!({ "definitions": { "a": { "type": "object", "minItems": 2, "x-b": [1] } } });
         let kind = [&[0xb2, 1, 8, 10, 6], &b"object"[..], &[120, 2]].concat();
-        let extension = [&[0xfa, 1, 12, 10, 3], &b"x-b"[..], &[18, 5, 18, 3], b"[1]"].concat();
+        let extension = [&[0xfa, 1, 13, 10, 3], &b"x-b"[..], &[18, 6, 18, 4], b"- 1\n"].concat();
         let schema = [kind, extension].concat();
         let length = |more: usize| u8::try_from(schema.len() + more).unwrap();
         let expected = [&[74, length(7), 10, length(5), 10, 1, b'a', 18, length(0)], &schema[..]].concat();

@@ -41,6 +41,24 @@ fn limit(schema: Node<'_>, keyword: &str) -> Option<u64> {
     schema.integer(keyword).map(|limit| limit.max(0).unsigned_abs())
 }
 
+/// Whether two values differ at most in the order of lists of type `map`.
+fn is_equivalent(value: &Value, old: &Value, schema: Node<'_>) -> bool {
+    let is_same = |value: &Value, old: Option<&Value>, schema: Option<Node<'_>>| {
+        old.is_some_and(|old| schema.map_or_else(|| value == old, |schema| is_equivalent(value, old, schema)))
+    };
+    match (value, old, schema.0.as_object().and_then(|schema| Elements::by_keys(old, schema))) {
+        (Value::Object(fields), Value::Object(old), _) => {
+            fields.len() == old.len()
+                && fields.iter().all(|(name, value)| is_same(value, old.get(name), schema.field(name)))
+        }
+        (Value::Array(items), Value::Array(old), Some(by_keys)) => {
+            items.len() == old.len()
+                && items.iter().all(|item| is_same(item, by_keys.like(item), schema.items()))
+        }
+        _ => value == old,
+    }
+}
+
 impl<'a> Check<'a> {
     pub(super) fn run(
         patterns: &'a HashMap<String, Regex>,
@@ -51,6 +69,15 @@ impl<'a> Check<'a> {
     ) -> Vec<Invalid> {
         let mut check = Check { patterns, root, path: Vec::new(), found: Vec::new(), matches: 0, steps: 0 };
         check.value(value, old, schema);
+        // The old object was converted to the request's version, so these never seem to change.
+        for name in ["apiVersion", "kind"] {
+            if let Some((value, schema)) = value.get(name).zip(schema.property(name))
+                && old.is_some()
+                && root.to_string().is_empty()
+            {
+                check.below(name, |check| check.value(value, None, schema));
+            }
+        }
         if check.steps > limits::VALIDATION_STEPS {
             let detail = format!("validation exceeded the limit of {} steps", limits::VALIDATION_STEPS);
             return vec![Invalid { field: check.field(""), problem: Problem::Value(Value::Null, detail) }];
@@ -112,6 +139,7 @@ impl<'a> Check<'a> {
         if !self.take(2) || old == Some(value) {
             return;
         }
+        let found_before = self.found.len();
         let type_ = if schema.is_int_or_string() { "" } else { schema.type_() };
         let format =
             schema.text("format").filter(|format| format::is_recognized(type_, format)).unwrap_or_default();
@@ -129,6 +157,9 @@ impl<'a> Check<'a> {
         self.enumeration(value, schema);
         if let Value::Object(fields) = value {
             self.object(fields, old, schema);
+        }
+        if self.found.len() > found_before && old.is_some_and(|old| is_equivalent(value, old, schema)) {
+            self.found.truncate(found_before);
         }
     }
 

@@ -46,16 +46,23 @@ impl CustomResourceValidator {
         let (mut errors, root) =
             (meta::validate_custom_metadata(object, old, validation::dns1123_subdomain), Path::default());
         self.rules.validate(self.rules.schema(), object, old, &root, &mut errors);
+        // No invalid embedded resource may hold up a deletion.
+        let is_terminating = object["metadata"]["deletionTimestamp"].is_string();
         let validate = |object: &Value, errors: &mut ErrorList| {
             if let Some(scale) = &self.scale {
                 validate_replicas(object, &scale.spec_replicas_path, errors);
             }
             self.validate_scale_status(object, errors);
-            embedded::validate_all(object, self.rules.schema(), &root, errors);
+            if is_terminating {
+                embedded::validate_all(object, self.rules.schema(), &root, errors);
+            }
         };
         match old {
             Some(old) => errors.extend(ratcheted(object, old, validate)),
             None => validate(object, &mut errors),
+        }
+        if !is_terminating {
+            embedded::validate_all(object, self.rules.schema(), &root, &mut errors);
         }
         let mut validated = self.finish(object, old, errors);
         validated.warnings.extend(finalizer_warnings(object, old));

@@ -158,9 +158,6 @@ impl Strategy for Crd {
             }
         }
         self.validate_all(None, errors);
-        if errors.is_empty() && is_builtin_group(&self.spec.group) {
-            errors.invalid("spec.group", &self.spec.group, "is a group of built-in resources");
-        }
     }
 
     fn validate_update(&self, old: &Self, errors: &mut ErrorList) {

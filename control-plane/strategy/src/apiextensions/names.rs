@@ -9,7 +9,7 @@ use skiff_schema::Schemas;
 use super::v1::CustomResourceDefinitionNames;
 use crate::prelude::*;
 
-/// Whether built-in kinds use a group. A CRD may not: the group is its storage prefix.
+/// Whether built-in kinds use a group.
 pub fn is_builtin_group(group: &str) -> bool {
     Schemas::builtin().iter().any(|schema| schema.gvk.group == group)
 }

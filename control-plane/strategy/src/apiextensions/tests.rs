@@ -55,11 +55,6 @@ fn the_spec_is_validated() {
                 "{metadata: {name: things.x.k8s.io}, spec: {group: x.k8s.io}}",
                 "metadata.annotations[api-approved.kubernetes.io]: FieldValueRequired",
             ),
-            (
-                "{metadata: {name: things.storage.k8s.io, annotations: {api-approved.kubernetes.io: 'https://a/b'}},
-                  spec: {group: storage.k8s.io}}",
-                "spec.group: FieldValueInvalid",
-            ),
             ("{spec: {names: {listKind: Thing}}}", "spec.names.listKind: FieldValueInvalid"),
             ("{spec: {preserveUnknownFields: true}}", "spec.preserveUnknownFields: FieldValueInvalid"),
             (
@@ -68,8 +63,14 @@ fn the_spec_is_validated() {
                  spec.conversion.conversionReviewVersions: FieldValueRequired",
             ),
             (&with_version("{schema: null}"), "spec.versions[0].schema.openAPIV3Schema: FieldValueRequired"),
-            (&with_version("{storage: false}"), "spec.versions: FieldValueInvalid; status.storedVersions: FieldValueInvalid"),
-            (&with_version("{deprecationWarning: old}"), "spec.versions[0].deprecationWarning: FieldValueInvalid"),
+            (
+                &with_version("{storage: false}"),
+                "spec.versions: FieldValueInvalid; status.storedVersions: FieldValueInvalid",
+            ),
+            (
+                &with_version("{deprecationWarning: old}"),
+                "spec.versions[0].deprecationWarning: FieldValueInvalid",
+            ),
             (
                 &with_version("{additionalPrinterColumns: [{name: A, type: string, jsonPath: a}]}"),
                 "spec.additionalPrinterColumns[0].JSONPath: FieldValueInvalid",
@@ -79,7 +80,9 @@ fn the_spec_is_validated() {
                 "spec.selectableFields[1].jsonPath: FieldValueInvalid; spec.selectableFields[2].jsonPath: FieldValueDuplicate",
             ),
             (
-                &with_version("{subresources: {scale: {specReplicasPath: .a, statusReplicasPath: .status.a}}}"),
+                &with_version(
+                    "{subresources: {scale: {specReplicasPath: .a, statusReplicasPath: .status.a}}}",
+                ),
                 "spec.subresources.scale.specReplicasPath: FieldValueInvalid",
             ),
         ],
@@ -201,10 +204,12 @@ fn custom_resources_are_validated() {
             validated.errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>().join(" "),
             expected
         );
-        assert!(
-            validator.validate(&object(spec), Some(&object(spec))).errors.is_empty(),
-            "{spec} is ratcheted"
-        );
+        let is_ratcheted =
+            |object: &serde_json::Value| validator.validate(object, Some(object)).errors.is_empty();
+        let mut object = object(spec);
+        assert_eq!(is_ratcheted(&object), !spec.contains("pod"), "{spec}");
+        object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+        assert!(is_ratcheted(&object), "{spec}");
     }
     let (old, mut new) = (object("{size: 1}"), object("{size: 1}"));
     assert!(validator.validate(&new, None).warnings[0].contains("prefer a domain-qualified finalizer name"));

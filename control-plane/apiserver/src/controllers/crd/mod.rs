@@ -8,7 +8,7 @@
 mod finalizer;
 mod status;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -117,17 +117,20 @@ impl ApiServer {
         let cache = self.engine.caches.of(&of)?;
         let (_, revision) = cache.objects("").await?;
         let (mut changes, mut all) = (cache.watch(revision), Vec::new());
+        let mut failed = HashSet::new();
         loop {
             all = parse(cache.all(), all);
             // A CRD is served before its status says so.
             self.update_registry(&all, served);
             self.crds_loaded.send_replace(true);
-            let mut waits = false;
+            let (mut waits, failed_before) = (false, std::mem::take(&mut failed));
             for parsed in &all {
                 let name = parsed.stored.name();
                 let resources = served.get(name).map_or(&[][..], |served| &served.resources);
                 // One CRD that fails must not block the others.
-                waits |= !recover(self.reconcile_crd(&of, parsed, resources)).await.unwrap_or_else(|error| {
+                let reconciled = self.reconcile_crd(&of, parsed, resources, failed_before.contains(name));
+                waits |= !recover(reconciled).await.unwrap_or_else(|error| {
+                    failed.insert(name.to_owned());
                     tracing::warn!(%error, name, "failed to reconcile a CustomResourceDefinition; requeued");
                     false
                 });
@@ -179,23 +182,44 @@ impl ApiServer {
         of: &Arc<Resource>,
         parsed: &Parsed,
         served: &[Arc<Resource>],
+        is_retry: bool,
     ) -> Result<bool> {
         let target = || Target::new(of, "", parsed.stored.name());
         if parsed.crd.status.as_ref() != Some(&parsed.desired) {
-            let (revision, status) = (parsed.stored.revision.to_string(), json!(parsed.desired));
-            // A newer revision is reconciled when its event arrives.
-            let edit = move |crd: &mut Value| {
-                if object::text(crd, "metadata.resourceVersion") == revision {
-                    crd["status"] = status.clone();
-                }
-                Ok(())
-            };
-            self.update_crd(&target().with_subresource("status"), &Change::edit(edit)).await?;
+            self.update_crd_status(target(), parsed, &parsed.desired).await?;
         }
-        if finalizer::is_pending(&parsed.crd) {
-            return self.finalize_crd(&target(), &parsed.crd, served).await;
+        if !finalizer::is_pending(&parsed.crd) {
+            return Ok(true);
         }
-        Ok(true)
+        let finalized = self.finalize_crd(&target(), &parsed.crd, served).await;
+        // Only a server that has failed withdraws a failure, so servers that disagree do not write in turns.
+        let is_news = match finalizer::has_failed(&parsed.desired) {
+            true => finalized.is_ok() && is_retry,
+            false => finalized.is_err(),
+        };
+        if is_news {
+            let mut status = parsed.desired.clone();
+            finalizer::set_progress(&mut status, finalized.as_ref().err());
+            self.update_crd_status(target(), parsed, &status).await?;
+        }
+        finalized
+    }
+
+    async fn update_crd_status(
+        &self,
+        target: Target,
+        parsed: &Parsed,
+        status: &CustomResourceDefinitionStatus,
+    ) -> Result<()> {
+        let (revision, status) = (parsed.stored.revision.to_string(), json!(status));
+        // A newer revision is reconciled when its event arrives.
+        let edit = move |crd: &mut Value| {
+            if object::text(crd, "metadata.resourceVersion") == revision {
+                crd["status"] = status.clone();
+            }
+            Ok(())
+        };
+        self.update_crd(&target.with_subresource("status"), &Change::edit(edit)).await
     }
 
     async fn update_crd(&self, target: &Target, change: &Change) -> Result<()> {

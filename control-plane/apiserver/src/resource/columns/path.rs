@@ -1,15 +1,18 @@
-//! The JSONPath subset of a CRD's printer columns: `.status.conditions[?(@.type=="Ready")].status`.
+//! The JSONPath of a CRD's printer columns: `.status.conditions[?(@.type=="Ready")].status`.
 //!
-//! Unions, recursive descent and formats, which kubectl's `-o jsonpath` also has, are not supported.
+//! The templates of kubectl's `-o jsonpath`, such as `range`, are not supported.
 //!
 //! Upstream: `k8s.io/client-go/util/jsonpath`.
 
 use std::cmp::Ordering;
+use std::num::NonZeroUsize;
 
 use serde_json::Value;
 
 /// The longest path, in bytes.
 const LONGEST: usize = 1024;
+/// The values that one search may visit: descents and unions multiply them.
+const MAX_VISITS: usize = 200_000;
 
 /// A parsed JSONPath.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +24,12 @@ enum Step {
     /// A negative index counts from the end.
     Index(i64),
     All,
-    /// `[start:end]`.
-    Slice(Option<i64>, Option<i64>),
+    /// `..`: a value and all that it holds.
+    Descend,
+    /// `[a,b]`.
+    Union(Vec<Step>),
+    /// `[start:end:step]`.
+    Slice(Option<i64>, Option<i64>, NonZeroUsize),
     /// A filter: the items whose field compares to this literal in one of these ways.
     Where(Path, &'static [Ordering], String),
     /// A filter: the items that have this field.
@@ -56,6 +63,10 @@ impl Path {
                 rest = &bracket[end + 1..];
                 continue;
             }
+            if rest.starts_with("..") && rest.len() > 2 {
+                steps.push(Step::Descend);
+                rest = &rest[1..];
+            }
             let (field, after) = field(rest.strip_prefix('.')?);
             if !field.is_empty() {
                 steps.push(if field == "*" { Step::All } else { Step::Field(field) });
@@ -67,41 +78,77 @@ impl Path {
         Some(Path(steps))
     }
 
-    /// The values that the path selects.
+    /// The values that the path selects; none if the search is too long.
     #[must_use]
     pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
+        let mut visits_left = MAX_VISITS;
+        self.search(value, &mut visits_left).unwrap_or_default()
+    }
+
+    fn search<'a>(&self, value: &'a Value, visits_left: &mut usize) -> Option<Vec<&'a Value>> {
         let mut found = vec![value];
         for step in &self.0 {
-            found = found.into_iter().flat_map(|value| step.of(value)).collect();
+            for value in std::mem::take(&mut found) {
+                found.extend(step.of(value, visits_left)?);
+            }
         }
-        found
+        Some(found)
     }
 }
 
 impl Step {
-    fn of<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
-        match (self, value) {
+    fn of<'a>(&self, value: &'a Value, visits_left: &mut usize) -> Option<Vec<&'a Value>> {
+        let found: Vec<&Value> = match (self, value) {
+            (Step::Descend, _) => {
+                let (mut found, mut pending) = (Vec::new(), vec![value]);
+                while let Some(value) = pending.pop() {
+                    found.push(value);
+                    pending.extend(Step::All.of(value, visits_left)?.into_iter().rev());
+                }
+                found
+            }
+            (Step::Union(steps), _) => {
+                steps.iter().map(|step| step.of(value, visits_left)).collect::<Option<Vec<_>>>()?.concat()
+            }
             (Step::Field(name), Value::Object(fields)) => fields.get(name).into_iter().collect(),
             (Step::All, Value::Object(fields)) => fields.values().collect(),
             (Step::All, Value::Array(items)) => items.iter().collect(),
             (Step::Index(index), Value::Array(items)) => {
                 position(*index, items).and_then(|index| items.get(index)).into_iter().collect()
             }
-            (Step::Slice(start, end), Value::Array(items)) => {
+            (Step::Slice(start, end, step), Value::Array(items)) => {
                 let bound =
                     |bound: Option<i64>, default| bound.map_or(Some(default), |at| position(at, items));
                 let range = bound(*start, 0).zip(bound(*end, items.len()));
-                range.and_then(|(start, end)| items.get(start..end)).into_iter().flatten().collect()
+                range
+                    .and_then(|(start, end)| items.get(start..end))
+                    .into_iter()
+                    .flatten()
+                    .step_by(step.get())
+                    .collect()
             }
             (Step::Where(path, orderings, literal), Value::Array(items)) => {
                 let holds = |value: &&Value| orderings.contains(&compare(value, literal));
-                items.iter().filter(|item| path.find(item).first().is_some_and(holds)).collect()
+                *visits_left = visits_left.checked_sub(items.len())?;
+                items
+                    .iter()
+                    .filter(|item| {
+                        path.search(item, visits_left).is_some_and(|found| found.first().is_some_and(holds))
+                    })
+                    .collect()
             }
             (Step::Having(path), Value::Array(items)) => {
-                items.iter().filter(|item| !path.find(item).is_empty()).collect()
+                *visits_left = visits_left.checked_sub(items.len())?;
+                items
+                    .iter()
+                    .filter(|item| path.search(item, visits_left).is_some_and(|found| !found.is_empty()))
+                    .collect()
             }
             _ => Vec::new(),
-        }
+        };
+        // Once it is used up, every further step fails.
+        *visits_left = visits_left.saturating_sub(1 + found.len());
+        (*visits_left > 0).then_some(found)
     }
 }
 
@@ -146,8 +193,10 @@ fn step(inner: &str) -> Option<Step> {
         let inner = text.strip_prefix(['"', '\''])?.strip_suffix(['"', '\''])?;
         Some(inner.to_owned())
     };
-    if inner == "*" {
-        return Some(Step::All);
+    match inner {
+        "*" => return Some(Step::All),
+        "" => return Some(Step::Index(0)),
+        _ => {}
     }
     if let Some(condition) = inner.strip_prefix("?(").and_then(|text| text.strip_suffix(')')) {
         let (path, rest) =
@@ -164,11 +213,20 @@ fn step(inner: &str) -> Option<Step> {
             unquoted(literal).unwrap_or_else(|| literal.trim().to_owned()),
         ));
     }
+    if inner.contains(',')
+        && let Some(steps) = inner.split(',').map(|part| step(part.trim())).collect()
+    {
+        return Some(Step::Union(steps));
+    }
     if let Some((start, end)) = inner.split_once(':').filter(|_| unquoted(inner).is_none()) {
         let bound = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose().ok();
-        return Some(Step::Slice(bound(start)?, bound(end)?));
+        let (end, step) = end.split_once(':').unwrap_or((end, ""));
+        let step = if step.is_empty() { NonZeroUsize::MIN } else { step.parse().ok()? };
+        return Some(Step::Slice(bound(start)?, bound(end)?, step));
     }
-    unquoted(inner).map(Step::Field).or_else(|| inner.trim().parse().ok().map(Step::Index))
+    unquoted(inner)
+        .map(|name| Step::Field(name.replace('\\', "")))
+        .or_else(|| inner.trim().parse().ok().map(Step::Index))
 }
 
 /// A field's name, in which dots may be escaped, and what follows.
@@ -214,6 +272,12 @@ mod tests {
         assert_eq!(found(".status.conditions[:1].type"), "Ready");
         assert_eq!(found(".status.conditions[?(@.status != 'True')].type"), "Late");
         assert_eq!(found(".status.conditions[?(@.status)].type"), "Ready,Late");
+        assert_eq!(found(r".metadata.annotations['a\.b/c']"), "note");
+        assert_eq!(found(".status.conditions[].type"), "Ready");
+        assert_eq!(found(".status..type"), "Ready,Late");
+        assert_eq!(found(".status.conditions[::2]['status', 'type']"), "True,Ready");
+        let deep = (0..40).fold(json!(1), |inner, _| json!([inner]));
+        assert!(Path::parse(&"[0,0]".repeat(40)).unwrap().find(&deep).is_empty());
         assert_eq!(found(".spec.nothing"), "");
         assert_eq!(Path::parse(&format!(".a{}", "[?(@.a".repeat(100_000))), None);
         for wrong in ["spec", ".a[", ".a[?(b)]", ".a[x]", ".."] {
