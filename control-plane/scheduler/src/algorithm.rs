@@ -144,6 +144,18 @@ fn run(profile: &Profile, plugin: Plugin, filter: impl FnOnce() -> FilterResult)
 /// Returns the name of a pod's node. The search starts at `next_start` and advances it, so that in a large cluster
 /// all nodes are considered in turn.
 pub(crate) fn schedule_pod(cycle: &Cycle<'_>, next_start: &mut usize) -> Result<String, FitError> {
+    // A preemptor takes the room that it has made, and a pod that names its node needs no search.
+    let nominated = cycle.nominator.get(&cycle.pod.uid).map(|nomination| nomination.node.as_str());
+    let named =
+        cycle.pod.required_node_affinity.only_node().filter(|_| cycle.profile.filters(Plugin::NodeAffinity));
+    if let Some(name) = nominated.or(named)
+        && let Some(node) = cycle.cache.node(name).filter(|info| info.node.is_some())
+        && cycle.volumes.is_ok()
+        && cycle.devices.is_ok()
+        && cycle.filter(node, &[]).is_ok()
+    {
+        return Ok(node.name.clone());
+    }
     let feasible = feasible_nodes(cycle, next_start)?;
     cycle.select_host(&feasible).map(|node| node.name.clone()).ok_or_else(FitError::default)
 }
@@ -161,17 +173,7 @@ pub(crate) fn feasible_nodes<'a>(
             ..FitError::default()
         });
     }
-    // A preemptor takes the room that it has made, and a pod that names its node needs no search.
-    let nominated = cycle.nominator.get(&cycle.pod.uid).map(|nomination| nomination.node.as_str());
-    let named =
-        cycle.pod.required_node_affinity.only_node().filter(|_| cycle.profile.filters(Plugin::NodeAffinity));
-    if let Some(name) = nominated.or(named)
-        && let Some(node) = cycle.cache.node(name).filter(|info| info.node.is_some())
-        && cycle.filter(node, &[]).is_ok()
-    {
-        return Ok(vec![node]);
-    }
-    let nodes: Vec<&NodeInfo> = cycle.cache.nodes().collect();
+    let nodes = cycle.cache.nodes_across_zones();
     let enough = feasible_nodes_to_find(nodes.len(), cycle.profile.percentage_of_nodes);
     let (mut feasible, mut error) = (Vec::new(), FitError { nodes: nodes.len(), ..FitError::default() });
     let start = next_start.checked_rem(nodes.len()).unwrap_or(0);

@@ -12,9 +12,16 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::metadata::Metadata;
 use skiff_kube::{Cached, Error, Lister, Loopback, Object, conditions};
 
-use crate::SCHEDULER_NAME;
 use crate::framework::PodInfo;
 use crate::preemption::PreemptionCandidate;
+
+/// What a pending pod's status is to say.
+pub(crate) struct Report {
+    pub(crate) pod: Arc<PodInfo>,
+    /// The reason and the message of `PodScheduled`; `None` leaves it alone.
+    pub(crate) failure: Option<(&'static str, String)>,
+    pub(crate) nominated_node: Option<String>,
+}
 
 /// Writes to pods.
 #[derive(Clone)]
@@ -57,78 +64,81 @@ impl PodWriter {
         }
     }
 
-    /// Deletes the victims of a preemptor.
+    /// The newest version of a pod, unless it is terminating or another has taken its name.
+    pub(crate) fn current(&self, pod: &PodInfo) -> Option<Cached<Pod>> {
+        self.pods
+            .get(&pod.key)
+            .filter(|cached| !cached.is_deleting() && cached.uid().is_ok_and(|uid| uid == pod.uid))
+    }
+
+    /// The same, unless it is bound or has ended.
+    pub(crate) fn pending(&self, pod: &PodInfo) -> Option<Cached<Pod>> {
+        self.current(pod)
+            .filter(|cached| self.pods.node_name(cached).is_empty() && !self.pods.is_terminal(cached))
+    }
+
+    /// Deletes the victims of a preemptor. After a failure the rest are spared: they alone would not make room.
     pub(crate) async fn preempt(
         &self,
         preemptor: &PodInfo,
         candidate: &PreemptionCandidate,
     ) -> Result<(), Error> {
+        let context = self.context();
+        let message =
+            format!("{}: preempting to accommodate a higher priority pod", preemptor.scheduler_name());
         for victim in &candidate.victims {
-            let Some(cached) = self.pods.get(&victim.key).filter(|cached| !cached.is_deleting()) else {
-                continue;
+            let Some(cached) = self.current(victim) else { continue };
+            // Without it, a Job would count the pod's end as its own failure.
+            let disrupt = |pod: &mut Pod| {
+                let all = &mut pod.status.get_or_insert_default().conditions;
+                conditions::set(all, "DisruptionTarget", "True", "PreemptionByScheduler", &message)
+                    .observed_generation = generation(&cached);
+                Ok(())
             };
-            let disrupt = |status: &mut PodStatus| {
-                let message = format!("{SCHEDULER_NAME}: preempting to accommodate a higher priority pod");
-                conditions::set(
-                    &mut status.conditions,
-                    "DisruptionTarget",
-                    "True",
-                    "PreemptionByScheduler",
-                    &message,
-                );
-            };
-            self.update_status(&self.context(), &cached, disrupt).await;
-            if let Err(error) =
-                self.context().delete(&self.pods, &victim.key, &delete_options(&victim.uid)).await
-            {
-                tracing::warn!(pod = %victim.key, %error, "failed to delete a preemption victim");
-                return Err(error);
+            match self.update_status(&context, &cached, &disrupt).await {
+                Err(error) if error.is_not_found() => continue,
+                result => result?,
             }
+            context.delete(&self.pods, &victim.key, &delete_options(&victim.uid)).await?;
             let message = format!("Preempted by pod {} on node {}", preemptor.uid, candidate.node);
-            self.recorder.normal(&victim.reference(&cached), "Preempted", message);
+            let recorder = self.recorder.for_component(preemptor.scheduler_name());
+            recorder.normal(&victim.reference(&cached), "Preempted", message);
         }
         Ok(())
     }
 
-    /// Reports a failed scheduling attempt in an event and in the pod's status.
-    pub(crate) async fn report_failure(
-        &self,
-        pod: &PodInfo,
-        cached: &Cached<Pod>,
-        reason: &str,
-        message: &str,
-        nominated_node: Option<String>,
-    ) {
-        let recorder = self.recorder.for_component(pod.scheduler_name());
-        recorder.warning(&pod.reference(cached), "FailedScheduling", message);
-        let fail = |status: &mut PodStatus| {
-            let condition = conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
-            condition.observed_generation = generation(cached);
-            status.nominated_node_name = nominated_node;
+    /// Writes a report, unless its pod is bound by now, and waits until the cache shows it.
+    pub(crate) async fn report(&self, report: &Report) -> Result<(), Error> {
+        let Some(cached) = self.pending(&report.pod) else { return Ok(()) };
+        let change = |pod: &mut Pod| {
+            if pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some()) {
+                return Ok(());
+            }
+            let status = pod.status.get_or_insert_default();
+            if let Some((reason, message)) = &report.failure {
+                let condition =
+                    conditions::set(&mut status.conditions, "PodScheduled", "False", reason, message);
+                condition.observed_generation = generation(&cached);
+            }
+            status.nominated_node_name.clone_from(&report.nominated_node);
+            Ok(())
         };
         let context = self.context();
-        self.update_status(&context, cached, fail).await;
-        // The next report would conflict if it started from the earlier status.
-        _ = context.wait_for_cache().await;
+        self.update_status(&context, &cached, &change).await?;
+        context.wait_for_cache().await
     }
 
-    /// A failure is only logged: scheduling does not depend on these statuses.
     async fn update_status(
         &self,
         context: &ReconcileContext,
         cached: &Cached<Pod>,
-        change: impl FnOnce(&mut PodStatus),
-    ) {
+        change: &(dyn Fn(&mut Pod) -> Result<(), Error> + Sync),
+    ) -> Result<(), Error> {
         let update = async {
-            let pod = status_only(cached)?;
-            let mut status = pod.status.clone().unwrap_or_default();
-            change(&mut status);
-            context.update_status(&self.pods, &pod, status).await
+            context.modify_subresource(&self.pods, &status_only(cached)?, "status", change).await.map(drop)
         };
         // Boxed, since it holds several whole pods.
-        if let Err(error) = Box::pin(update).await {
-            tracing::debug!(pod = %cached.key(), %error, "failed to update pod status");
-        }
+        Box::pin(update).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! All nodes with their bound and assumed pods. Upstream: `pkg/scheduler/backend/cache`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use skiff_kube::core::Node;
 use skiff_kube::{Cached, Error};
@@ -34,6 +34,8 @@ pub(crate) struct Cache {
     /// How many nodes exist, and how many of them have each image.
     node_count: i64,
     image_nodes: Counts,
+    /// Indexes into [`Cache::nodes`], from each zone in turn.
+    zone_order: OnceLock<Vec<usize>>,
     pub(crate) storage: StorageCache,
     pub(crate) devices: DeviceCache,
 }
@@ -43,6 +45,9 @@ impl Cache {
     pub(crate) fn update_node(&mut self, node: &Cached<Node>) -> Result<bool, Error> {
         self.count_node(node.name(), -1);
         let changed = self.entry(node.name()).set_node(node);
+        if matches!(changed, Ok(true)) {
+            self.zone_order.take();
+        }
         self.count_node(node.name(), 1);
         self.prune(node.name());
         changed
@@ -51,6 +56,7 @@ impl Cache {
     /// Removes a node. Its pods stay until they are deleted too.
     pub(crate) fn remove_node(&mut self, name: &str) {
         self.count_node(name, -1);
+        self.zone_order.take();
         if let Some(info) = self.nodes.get_mut(name) {
             info.node = None;
         }
@@ -104,6 +110,22 @@ impl Cache {
     /// The nodes that exist, by name.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
         self.nodes.values().filter(|info| info.node.is_some())
+    }
+
+    /// The same from each zone in turn, so that a search that ends early has seen all zones. Upstream: `nodeTree`.
+    pub(crate) fn nodes_across_zones(&self) -> Vec<&NodeInfo> {
+        let nodes: Vec<&NodeInfo> = self.nodes().collect();
+        let order = self.zone_order.get_or_init(|| {
+            let mut seen = HashMap::new();
+            let ranks: Vec<usize> = nodes
+                .iter()
+                .map(|node| *seen.entry(&node.zone).and_modify(|rank: &mut usize| *rank += 1).or_default())
+                .collect();
+            let mut order: Vec<usize> = (0..nodes.len()).collect();
+            order.sort_by_key(|index| ranks[*index]);
+            order
+        });
+        order.iter().map(|index| nodes[*index]).collect()
     }
 
     /// How many pods of a controller each node has that are not terminating; `None` if there is none.

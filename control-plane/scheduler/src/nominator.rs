@@ -1,4 +1,4 @@
-//! Nominated pods: preemptors that wait for their victims to terminate.
+//! Nominated pods: preemptors that wait for their victims to terminate, and pods whose status names a node.
 //!
 //! Upstream: the nominator in `pkg/scheduler/backend/queue`.
 
@@ -28,6 +28,10 @@ impl Nominator {
         self.0.get(uid)
     }
 
+    pub(crate) fn get_mut(&mut self, uid: &str) -> Option<&mut Nomination> {
+        self.0.get_mut(uid)
+    }
+
     /// Ends a pod's nomination; returns whether it had one.
     pub(crate) fn remove(&mut self, uid: &str) -> bool {
         self.0.remove(uid).is_some()
@@ -40,10 +44,9 @@ impl Nominator {
         others.filter(|other| other.priority >= pod.priority && other.uid != pod.uid).cloned().collect()
     }
 
-    /// Ends the nominations to a node of the pods below a priority; returns whether there were any.
-    pub(crate) fn remove_lower(&mut self, node: &str, priority: i32) -> bool {
-        let before = self.0.len();
-        self.0.retain(|_, other| other.node != node || other.pod.priority >= priority);
-        self.0.len() < before
+    /// Ends the nominations to a node of the pods below a priority, and returns those.
+    pub(crate) fn remove_lower(&mut self, node: &str, priority: i32) -> Vec<Arc<PodInfo>> {
+        let lower = self.0.extract_if(|_, other| other.node == node && other.pod.priority < priority);
+        lower.map(|(_, other)| other.pod).collect()
     }
 }

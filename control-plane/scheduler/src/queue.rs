@@ -1,4 +1,5 @@
-//! The pending pods, by priority. An unschedulable pod is retried after an event that may help it, with back-off.
+//! The pending pods, by priority. An unschedulable pod is retried after an event that may help it: at the end
+//! of its back-off, or earlier if no other pod is active.
 //!
 //! Upstream: `pkg/scheduler/backend/queue`.
 
@@ -14,6 +15,8 @@ use crate::metrics;
 
 /// After this long an unschedulable pod is retried even without an event.
 const MAX_UNSCHEDULABLE: Duration = Duration::from_secs(300);
+/// The least time between two attempts that come before the end of their back-offs.
+const EARLY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Priority, then order of arrival. Upstream: the PrioritySort plugin.
 type Position = (Reverse<i32>, u64);
@@ -49,15 +52,40 @@ impl QueuedPod {
     }
 }
 
+/// What keeps a pod from being scheduled, and so which events may help it. Upstream: `UnschedulablePlugins`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// The nodes themselves, whatever runs on them.
+    Nodes,
+    /// Other pods, or what they hold.
+    Pods,
+    /// The pods on its nominated node. It has no back-off after an event.
+    Victims,
+    /// No event shortens its wait.
+    Error,
+}
+
 #[derive(Debug)]
 struct Unschedulable {
     queued: QueuedPod,
+    obstacle: Obstacle,
+    position: Position,
     backoff_ends: Instant,
-    /// Whether an event may have made it schedulable, so that it only waits for its back-off.
+    /// Whether it only waits for its back-off.
     requeued: bool,
+    /// Whether it may be tried before that ends.
+    is_early: bool,
 }
 
 impl Unschedulable {
+    fn requeue(&mut self, timers: &mut BTreeSet<(Instant, String)>) {
+        if !self.requeued {
+            timers.remove(&self.timer());
+            self.requeued = true;
+            timers.insert(self.timer());
+        }
+    }
+
     fn timer(&self) -> (Instant, String) {
         let delay = if self.requeued { Duration::ZERO } else { MAX_UNSCHEDULABLE };
         (self.backoff_ends + delay, self.queued.pod.uid.clone())
@@ -74,6 +102,10 @@ pub(crate) struct SchedulingQueue {
     unschedulable: HashMap<String, Unschedulable>,
     /// When each unschedulable pod becomes active.
     timers: BTreeSet<(Instant, String)>,
+    /// The UIDs of those that an event may have helped. Upstream: `backoffQ`.
+    early: BTreeMap<Position, String>,
+    /// None of them is tried before this.
+    next_early: Option<Instant>,
     sequence: u64,
     backoff: PodBackoff,
 }
@@ -100,9 +132,14 @@ impl SchedulingQueue {
         if let Some(position) = self.positions.remove(uid) {
             self.active.remove(&position);
         }
-        if let Some(entry) = self.unschedulable.remove(uid) {
-            self.timers.remove(&entry.timer());
-        }
+        self.take_unschedulable(uid);
+    }
+
+    fn take_unschedulable(&mut self, uid: &str) -> Option<QueuedPod> {
+        let entry = self.unschedulable.remove(uid)?;
+        self.timers.remove(&entry.timer());
+        self.early.remove(&entry.position);
+        Some(entry.queued)
     }
 
     /// Takes the next active pod.
@@ -113,35 +150,66 @@ impl SchedulingQueue {
         Some(queued)
     }
 
-    /// Adds a pod after a failed attempt. A nominated pod has no back-off.
-    pub(crate) fn add_unschedulable(&mut self, mut queued: QueuedPod, nominated: bool, now: Instant) {
+    /// Adds a pod after a failed attempt.
+    pub(crate) fn add_unschedulable(&mut self, mut queued: QueuedPod, obstacle: Obstacle, now: Instant) {
         self.remove(&queued.pod.uid);
-        let backoff = match nominated {
-            true => Duration::ZERO,
-            false => self.backoff.initial.saturating_mul(1 << queued.attempts.min(30)).min(self.backoff.max),
-        };
+        let backoff = self.backoff.initial.saturating_mul(1 << queued.attempts.min(30)).min(self.backoff.max);
         queued.attempts = queued.attempts.saturating_add(1);
-        let entry = Unschedulable { queued, backoff_ends: now + backoff, requeued: false };
+        self.sequence += 1;
+        self.next_early.get_or_insert(now);
+        let position = (Reverse(queued.pod.priority), self.sequence);
+        let entry = Unschedulable {
+            queued,
+            obstacle,
+            position,
+            backoff_ends: now + backoff,
+            requeued: false,
+            is_early: false,
+        };
         self.timers.insert(entry.timer());
         self.unschedulable.insert(entry.queued.pod.uid.clone(), entry);
     }
 
-    /// Retries, after their back-off, the unschedulable pods that an event may help.
-    /// Upstream: `MoveAllToActiveOrBackoffQueue`.
+    /// Retries the unschedulable pods that an event may help.
     pub(crate) fn requeue(&mut self, may_help: impl Fn(&PodInfo) -> bool) {
-        let entries = self.unschedulable.values_mut().filter(|entry| entry.queued.pod.exceeded.is_none());
-        for entry in entries.filter(|entry| !entry.requeued && may_help(&entry.queued.pod)) {
-            self.timers.remove(&entry.timer());
-            entry.requeued = true;
-            self.timers.insert(entry.timer());
+        self.requeue_entries(|entry| may_help(&entry.queued.pod));
+    }
+
+    /// Retries those that may fit now that another pod has gone or changed.
+    pub(crate) fn requeue_for_room(&mut self) {
+        self.requeue_entries(|entry| entry.obstacle != Obstacle::Nodes);
+    }
+
+    /// Upstream: `MoveAllToActiveOrBackoffQueue`.
+    fn requeue_entries(&mut self, may_help: impl Fn(&Unschedulable) -> bool) {
+        let mut nominated = Vec::new();
+        for (uid, entry) in
+            self.unschedulable.iter_mut().filter(|(_, entry)| !entry.is_early && may_help(entry))
+        {
+            match entry.obstacle {
+                Obstacle::Error => {}
+                Obstacle::Victims => nominated.push(uid.clone()),
+                Obstacle::Nodes | Obstacle::Pods => {
+                    entry.requeue(&mut self.timers);
+                    entry.is_early = true;
+                    self.early.insert(entry.position, uid.clone());
+                }
+            }
+        }
+        nominated.iter().for_each(|uid| self.skip_backoff(uid));
+    }
+
+    /// Retries an unschedulable pod at the end of its back-off, even without an event.
+    pub(crate) fn retry(&mut self, uid: &str) {
+        if let Some(entry) = self.unschedulable.get_mut(uid) {
+            entry.requeue(&mut self.timers);
         }
     }
 
     /// Activates an unschedulable pod at once.
     pub(crate) fn skip_backoff(&mut self, uid: &str) {
-        if let Some(entry) = self.unschedulable.remove(uid) {
-            self.timers.remove(&entry.timer());
-            self.activate(entry.queued);
+        if let Some(queued) = self.take_unschedulable(uid) {
+            self.activate(queued);
         }
     }
 
@@ -155,16 +223,25 @@ impl SchedulingQueue {
 
     /// When the next unschedulable pod becomes active.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.timers.first().map(|(time, _)| *time)
+        self.timers.first().map(|(time, _)| *time).into_iter().chain(self.early_deadline()).min()
     }
 
-    /// Activates the pods whose timers have expired.
+    fn early_deadline(&self) -> Option<Instant> {
+        self.next_early.filter(|_| !self.early.is_empty() && !self.has_active())
+    }
+
+    /// Activates the pods whose timers have expired, or else one that is in its back-off.
     pub(crate) fn flush(&mut self, now: Instant) {
-        while self.next_deadline().is_some_and(|time| time <= now) {
-            if let Some(entry) = self.timers.pop_first().and_then(|(_, uid)| self.unschedulable.remove(&uid))
-            {
-                self.activate(entry.queued);
-            }
+        while self.timers.first().is_some_and(|(time, _)| *time <= now)
+            && let Some((_, uid)) = self.timers.pop_first()
+        {
+            self.skip_backoff(&uid);
+        }
+        if self.early_deadline().is_some_and(|time| time <= now)
+            && let Some((_, uid)) = self.early.pop_first()
+        {
+            self.next_early = Some(now + EARLY_INTERVAL);
+            self.skip_backoff(&uid);
         }
     }
 

@@ -110,3 +110,62 @@ async fn a_refused_binding_is_reported_and_tried_again() {
         .await;
     cluster.until(("", "pods", "held"), runs).await;
 }
+
+async fn until_unschedulable(cluster: &Cluster, name: &str) -> Value {
+    cluster.until(("", "pods", name), |pod| condition(pod, "PodScheduled")["reason"] == "Unschedulable").await
+}
+
+#[tokio::test]
+async fn a_victim_that_cannot_be_marked_stays_and_its_preemptor_keeps_the_room() {
+    let cluster = Cluster::start().await;
+    let class = json!({ "metadata": { "name": "high" }, "value": 1000 });
+    cluster.create("scheduling.k8s.io", "priorityclasses", class).await;
+    cluster.create("", "pods", pod("low", "5", "")).await;
+    cluster.until(("", "pods", "low"), runs).await;
+    refuse(&cluster, "UPDATE", "pods/status", "request.name == 'low'").await;
+    cluster.create("", "pods", pod("important", "8", "high")).await;
+    let is_retry = |event: &Value| event["reason"] == "FailedScheduling" && event["count"].as_i64() > Some(1);
+    cluster.until_all("", "events", |events| events.iter().any(is_retry)).await;
+    cluster.create("", "pods", pod("rival", "3", "")).await;
+    until_unschedulable(&cluster, "rival").await;
+    assert!(cluster.until(("", "pods", "low"), runs).await["metadata"]["deletionTimestamp"].is_null());
+    let policy = ("admissionregistration.k8s.io", "validatingadmissionpolicybindings", "no");
+    cluster.delete(policy, Propagation::Background).await;
+    cluster.until(("", "pods", "important"), runs).await;
+}
+
+#[tokio::test]
+async fn a_nomination_by_another_client_holds_room_until_it_is_cleared() {
+    let (cluster, place) = (Cluster::start().await, ("", "pods", "nominee"));
+    // A search for victims would end the nomination.
+    let class = json!({ "metadata": { "name": "patient" }, "value": 1, "preemptionPolicy": "Never" });
+    cluster.create("scheduling.k8s.io", "priorityclasses", class).await;
+    let mut nominee = pod("nominee", "8", "patient");
+    nominee["spec"]["nodeSelector"] = json!({ "not": "yet" });
+    cluster.create("", "pods", nominee).await;
+    until_unschedulable(&cluster, "nominee").await;
+    cluster.edit_status(place, |status| status["nominatedNodeName"] = "n1".into()).await;
+    cluster.create("", "pods", pod("rival", "8", "")).await;
+    until_unschedulable(&cluster, "rival").await;
+    cluster.edit_status(place, |status| status["nominatedNodeName"] = Value::Null).await;
+    cluster.until(("", "pods", "rival"), runs).await;
+}
+
+#[tokio::test]
+async fn a_preemptor_does_not_wait_for_a_pod_that_was_stuck_terminating_before() {
+    let (cluster, place) = (Cluster::start().await, ("", "pods", "important"));
+    for (name, value) in [("high", 1000), ("low", -1)] {
+        let class = json!({ "metadata": { "name": name }, "value": value });
+        cluster.create("scheduling.k8s.io", "priorityclasses", class).await;
+    }
+    let (mut stuck, mut spare) = (pod("stuck", "8", ""), pod("spare", "8", "low"));
+    stuck["metadata"]["finalizers"] = json!(["example.com/stay"]);
+    (stuck["spec"]["nodeName"], spare["spec"]["nodeName"]) = ("n1".into(), "n2".into());
+    cluster.create("", "pods", stuck).await;
+    cluster.create("", "pods", spare).await;
+    cluster.delete(("", "pods", "stuck"), Propagation::Background).await;
+    cluster.create("", "pods", pod("important", "8", "high")).await;
+    cluster.until(place, |pod| pod["status"]["nominatedNodeName"] == "n1").await;
+    cluster.add_node("n2").await;
+    assert_eq!(cluster.until(place, runs).await["spec"]["nodeName"], "n2");
+}

@@ -99,7 +99,7 @@ async fn a_pod_waits_for_its_claim_class_and_volume_in_turn() {
     add_claim(&cluster, "rival").await;
     cluster.create("", "pods", user("rival")).await;
     until_rejected(&cluster, "rival", "didn't find available persistent volumes").await;
-    let waiting = cluster.until(("", "pods", "p"), |_| true).await;
+    let waiting = cluster.until(("", "pods", "p"), |pod| pod["status"]["nominatedNodeName"] == "n2").await;
     assert!(waiting["spec"]["nodeName"].is_null(), "its PVC is not bound yet");
     complete_binding(&cluster, "p", "v").await;
     assert_eq!(until_scheduled(&cluster, "p").await, "n2");
@@ -195,4 +195,21 @@ async fn a_pod_is_requeued_when_its_node_may_use_more_volumes() {
     cluster.delete((STORAGE, "csinodes", "n1"), Propagation::Background).await;
     cluster.create(STORAGE, "csinodes", csi_node(2)).await;
     assert_eq!(until_scheduled(&cluster, "second").await, "n1");
+}
+
+#[tokio::test]
+async fn a_toleration_added_during_prebind_counts_in_the_next_attempt() {
+    let cluster = Cluster::idle().await;
+    let _scheduler = start_scheduler(&cluster);
+    add_class(&cluster, "example.com").await;
+    add_claim(&cluster, "p").await;
+    cluster.create("", "pods", user("p")).await;
+    until_selected(&cluster, "p").await;
+    let tolerate = |pod: &mut Value| {
+        pod["spec"]["tolerations"].as_array_mut().unwrap().push(json!({ "operator": "Exists" }))
+    };
+    cluster.edit(("", "pods", "p"), tolerate).await;
+    cluster.edit(("", "nodes", "n1"), |node| node["spec"]["unschedulable"] = true.into()).await;
+    cluster.edit(("", CLAIMS, "p"), |claim| claim["metadata"]["annotations"] = json!({})).await;
+    assert_eq!(until_selected(&cluster, "p").await, "n1");
 }

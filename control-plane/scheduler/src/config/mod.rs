@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use skiff_apimachinery::{text, yaml};
 
 pub(crate) use self::extender::ExtenderSpec;
@@ -18,6 +18,7 @@ use crate::extender::Extender;
 use crate::queue::PodBackoff;
 
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
+const KIND: &str = "KubeSchedulerConfiguration";
 const MAX_BYTES: usize = 1 << 20;
 
 /// Why the scheduler's configuration file cannot be used.
@@ -41,12 +42,21 @@ pub struct Config {
     pub(crate) profiles: BTreeMap<String, Profile>,
     pub(crate) extenders: Vec<Extender>,
     pub(crate) backoff: PodBackoff,
+    percentage_of_nodes: i64,
+    /// As the file has them.
+    given_profiles: Option<Value>,
 }
 
 impl Default for Config {
     fn default() -> Config {
         let profiles = [(SCHEDULER_NAME.to_owned(), Profile::default())].into();
-        Config { profiles, extenders: Vec::new(), backoff: PodBackoff::default() }
+        Config {
+            profiles,
+            extenders: Vec::new(),
+            backoff: PodBackoff::default(),
+            percentage_of_nodes: 0,
+            given_profiles: None,
+        }
     }
 }
 
@@ -112,11 +122,25 @@ impl Config {
         self.profiles.contains_key(SCHEDULER_NAME)
     }
 
+    /// What `/configz` shows. It leaves out the extenders, which may have passwords and keys.
+    pub fn configz(&self) -> Value {
+        let profiles =
+            self.given_profiles.clone().unwrap_or_else(|| json!([{ "schedulerName": SCHEDULER_NAME }]));
+        json!({
+            "apiVersion": API_VERSION,
+            "kind": KIND,
+            "percentageOfNodesToScore": self.percentage_of_nodes,
+            "podInitialBackoffSeconds": self.backoff.initial.as_secs(),
+            "podMaxBackoffSeconds": self.backoff.max.as_secs(),
+            "profiles": profiles,
+        })
+    }
+
     /// [`Config::read`], from the file's text.
     pub fn parse(text: &str) -> Result<(Config, Vec<String>), ConfigError> {
         let fields = yaml::parse(text)?.0.into_value().as_object().cloned().unwrap_or_default();
         let (mut file, mut ignored) = (Section { path: String::new(), fields }, Vec::new());
-        for (name, expected) in [("apiVersion", API_VERSION), ("kind", "KubeSchedulerConfiguration")] {
+        for (name, expected) in [("apiVersion", API_VERSION), ("kind", KIND)] {
             let found: String = file.take(name)?;
             file.require(found == expected, name, &format!("must be {expected}"))?;
         }
@@ -140,6 +164,7 @@ impl Config {
             .map(|resource| resource.name.clone())
             .collect();
 
+        let given_profiles = file.fields.get("profiles").cloned();
         let (mut sections, mut profiles) = (file.sections("profiles")?, BTreeMap::new());
         if sections.is_empty() {
             sections.push(file.section("profiles")?);
@@ -157,6 +182,15 @@ impl Config {
             profiles.insert(name, profile);
         }
         file.finish(&mut ignored);
-        Ok((Config { profiles, extenders, backoff: PodBackoff { initial, max } }, ignored))
+        Ok((
+            Config {
+                profiles,
+                extenders,
+                backoff: PodBackoff { initial, max },
+                percentage_of_nodes: percentage,
+                given_profiles,
+            },
+            ignored,
+        ))
     }
 }

@@ -9,6 +9,7 @@ use skiff_kube::core::{
     PodResourceClaim, PodResourceClaimStatus, PodSchedulingGate, ResourceRequirements, Toleration,
     TopologySpreadConstraint,
 };
+use skiff_kube::labels::Selector;
 use skiff_kube::meta::Time;
 use skiff_kube::resourceclaim::ClaimName;
 use skiff_kube::scheduling::nodeaffinity::RequiredNodeAffinity;
@@ -32,6 +33,8 @@ pub(crate) struct PodInfo {
     pub(crate) labels: Box<[(String, String)]>,
     /// The UID of its controller, whose pods are spread by default.
     pub(crate) controller: Option<Box<str>>,
+    /// Of a pending pod without one: the pods of its Services, which are spread instead.
+    pub(crate) service_selector: Option<Box<Selector>>,
     /// The Unix time of its start; the latest possible until it has started.
     pub(crate) started: i64,
     /// Empty until it is bound.
@@ -42,6 +45,8 @@ pub(crate) struct PodInfo {
     pub(crate) is_gated: bool,
     /// Whether it has a deletionTimestamp.
     pub(crate) is_terminating: bool,
+    /// Whether its `DisruptionTarget` is from a scheduler.
+    pub(crate) is_preempted: bool,
     /// Its `status.nominatedNodeName`.
     pub(crate) nominated_node: Option<String>,
     pub(crate) priority: i32,
@@ -138,6 +143,7 @@ struct Status {
 #[derive(Deserialize)]
 struct Condition {
     r#type: Option<String>,
+    status: Option<String>,
     reason: Option<String>,
 }
 
@@ -272,7 +278,12 @@ impl PodInfo {
             uid: metadata.uid.unwrap_or_default(),
             controller: pod.controller().map(|controller| controller.uid.into()),
             started: status.start_time.map_or(i64::MAX, |time| time.0.as_second()),
+            service_selector: None,
             is_terminating: pod.is_deleting(),
+            is_preempted: status.conditions.iter().flatten().any(|condition| {
+                [&condition.r#type, &condition.status, &condition.reason].map(Option::as_deref)
+                    == ["DisruptionTarget", "True", "PreemptionByScheduler"].map(Some)
+            }),
             nominated_node: status.nominated_node_name.filter(|name| !name.is_empty()),
             node_name: spec.node_name.unwrap_or_default(),
             scheduler_name: spec.scheduler_name.filter(|name| name != SCHEDULER_NAME).map(Box::from),

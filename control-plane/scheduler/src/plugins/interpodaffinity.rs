@@ -85,7 +85,7 @@ impl AffinityTerms {
     }
 
     /// Whether a pod matches all required affinity terms.
-    fn has_affinity_to(&self, pod: &PodInfo, namespaces: NamespaceLister<'_>) -> bool {
+    pub(crate) fn has_affinity_to(&self, pod: &PodInfo, namespaces: NamespaceLister<'_>) -> bool {
         self.affinity.iter().all(|term| term.matches(pod, namespaces))
     }
 

@@ -1,5 +1,6 @@
-//! PodTopologySpread: `topologySpreadConstraints`. Without any, the pods of one controller are spread over nodes
-//! and zones. Pods are counted once per scheduling cycle, and the counts are looked up for each node.
+//! PodTopologySpread: `topologySpreadConstraints`. Without any, the pods of one controller, or else of the same
+//! Services, are spread over nodes and zones.
+//! Pods are counted once per scheduling cycle, and the counts are looked up for each node.
 //!
 //! Upstream: `plugins/podtopologyspread`.
 
@@ -9,7 +10,7 @@ use skiff_kube::core::TopologySpreadConstraint;
 use skiff_kube::labels::Selector;
 
 use super::{DomainCounts, merge_match_label_keys, tainttoleration};
-use crate::cache::Cache;
+use crate::cache::{Cache, Counts};
 use crate::framework::{FilterResult, MAX_NODE_SCORE, NodeInfo, PodChanges, PodInfo, Rejection};
 
 /// The `maxSkew` of the default constraints.
@@ -58,7 +59,7 @@ impl Constraint {
     }
 
     /// Whether another pod counts for the constraint of `pod`. With an empty selector none does.
-    fn counts(&self, pod: &PodInfo, other: &PodInfo) -> bool {
+    pub(crate) fn counts(&self, pod: &PodInfo, other: &PodInfo) -> bool {
         other.key.namespace == pod.key.namespace
             && !other.is_terminating
             && self.selects(other)
@@ -81,12 +82,14 @@ impl Constraint {
     }
 }
 
-/// Gives a pending pod without constraints those of its profile, if it has a controller.
+/// Gives a pending pod without constraints those of its profile, if it has a controller or a Service.
 pub(crate) fn apply_defaults(pod: &mut PodInfo, defaults: &[TopologySpreadConstraint]) {
-    if pod.spread_constraints.is_empty() && pod.controller.is_some() && pod.node_name.is_empty() {
+    let has_siblings = pod.controller.is_some() || pod.service_selector.is_some();
+    if pod.spread_constraints.is_empty() && has_siblings && pod.node_name.is_empty() {
         let labels: BTreeMap<String, String> = pod.labels.iter().cloned().collect();
         let constraints = defaults.iter().map(|default| Constraint {
             controller: pod.controller.clone(),
+            selector: pod.service_selector.as_deref().cloned(),
             ..Constraint::new(default.clone(), &labels)
         });
         pod.spread_constraints = constraints.collect();
@@ -159,9 +162,13 @@ fn scorer(domains: usize, max_skew: i64) -> impl Fn(i64) -> f64 {
     move |count| count as f64 * weight + (max_skew - 1) as f64
 }
 
-/// The sums over the default constraints. Beside the feasible nodes, it reads only those with pods of the controller.
-fn default_sums(pod: &PodInfo, controller: &str, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<Option<f64>> {
-    let siblings = cache.controlled_by(controller);
+/// The sums over the default constraints. Beside the feasible nodes, it reads only those with siblings.
+fn default_sums(
+    pod: &PodInfo,
+    siblings: Option<&Counts>,
+    cache: &Cache,
+    feasible: &[&NodeInfo],
+) -> Vec<Option<f64>> {
     let mut zones: HashMap<&str, i64> =
         feasible.iter().filter_map(|node| Some((node.zone.as_deref()?, 0))).collect();
     if !zones.is_empty() {
@@ -211,9 +218,20 @@ fn preferred_sums(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<O
 /// The normalized scores of the feasible nodes: higher where a node's domains have fewer matching pods, and zero
 /// where it lacks a topology key.
 pub(crate) fn scores(pod: &PodInfo, cache: &Cache, feasible: &[&NodeInfo]) -> Vec<i64> {
-    let sums = match pod.controller.as_deref().filter(|_| pod.spread_constraints.is_empty()) {
-        Some(controller) => default_sums(pod, controller, cache, feasible),
-        None => preferred_sums(pod, cache, feasible),
+    let sums = match (pod.spread_constraints.as_slice(), &pod.controller, &pod.service_selector) {
+        ([], Some(controller), _) => default_sums(pod, cache.controlled_by(controller), cache, feasible),
+        ([], None, Some(selector)) => {
+            let is_sibling = |other: &PodInfo| {
+                other.key.namespace == pod.key.namespace
+                    && !other.is_terminating
+                    && selector.matches(|key| other.label(key))
+            };
+            let counts =
+                cache.nodes().map(|node| (node, node.count_pods(is_sibling))).filter(|(_, pods)| *pods > 0);
+            let siblings: Counts = counts.map(|(node, pods)| (node.name.as_str().into(), pods)).collect();
+            default_sums(pod, Some(&siblings), cache, feasible)
+        }
+        _ => preferred_sums(pod, cache, feasible),
     };
     let sums: Vec<Option<i64>> = sums.iter().map(|sum| sum.map(|sum| sum.round() as i64)).collect();
     let (min, max) = (sums.iter().flatten().min().unwrap_or(&0), sums.iter().flatten().max().unwrap_or(&0));

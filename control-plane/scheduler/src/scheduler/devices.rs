@@ -71,10 +71,11 @@ impl Scheduler {
     pub(super) fn deallocate(&mut self, pod: Arc<PodInfo>, claim: Arc<ResourceClaim>) {
         let writer = self.claim_writer.clone();
         let deallocate = async move {
-            if let Err(error) = writer.deallocate(&pod, &claim).await {
+            if let Err(error) = recover(writer.deallocate(&pod, &claim)).await {
                 tracing::debug!(pod = %pod.key, %error, "failed to deallocate a ResourceClaim");
             }
+            Outcome::Done
         };
-        self.spawn_report(deallocate, Outcome::Done);
+        self.writes.push(deallocate.boxed());
     }
 }

@@ -5,9 +5,10 @@
 mod devices;
 mod extenders;
 mod postfilter;
+mod status;
 mod volumes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use skiff_kube::api::policy::v1::PodDisruptionBudget;
-use skiff_kube::core::{Namespace, Node, Pod, PodResourceClaimStatus};
+use skiff_kube::core::{Namespace, Node, Pod, PodResourceClaimStatus, Service};
 use skiff_kube::events::Recorder;
 use skiff_kube::recovery::{recover, recover_sync};
 use skiff_kube::{Cached, Error, Lister, Loopback, ObjectKey, WatchEvent};
@@ -24,17 +25,18 @@ use tokio::time::Instant;
 use self::devices::ClaimsWritten;
 use self::volumes::WaitingPods;
 use crate::algorithm::{Cycle, FitError, Preemption, feasible_nodes, schedule_pod};
-use crate::bind::PodWriter;
+use crate::bind::{PodWriter, Report};
 use crate::cache::Cache;
 use crate::config::{Config, Plugin, Profile};
 use crate::extender::{ExtenderError, Verdicts};
 use crate::framework::PodInfo;
 use crate::metrics;
-use crate::nominator::{Nomination, Nominator};
+use crate::nominator::Nominator;
 use crate::plugins::dynamicresources::{ClaimWriter, DeviceError};
 use crate::plugins::podtopologyspread;
-use crate::plugins::volumebinding::{ClaimError, PodVolumes, VolumeWriter};
-use crate::queue::{QueuedPod, SchedulingQueue};
+use crate::plugins::volumebinding::{PodVolumes, VolumeWriter};
+use crate::queue::{Obstacle, QueuedPod, SchedulingQueue};
+use crate::services::ServiceSelectors;
 
 /// With so many writes in flight, no further pod is scheduled.
 const MAX_WRITES: usize = 64;
@@ -42,16 +44,16 @@ const MAX_WRITES: usize = 64;
 /// How a write has ended.
 enum Outcome {
     Done,
-    /// A pod has to be scheduled again.
-    Failed(QueuedPod),
+    /// A victim of this pod could not be deleted.
+    PreemptionFailed(Arc<PodInfo>),
     /// A failure that is yet to be reported in the pod's status.
     Error(QueuedPod, String),
     Extended(QueuedPod, Result<Verdicts, ExtenderError>),
     ClaimsWritten(ClaimsWritten),
     /// With the pod's node.
     DevicesAttached(QueuedPod, String, Result<(), DeviceError>),
-    /// PreFilter's rejection of a pod is reported.
-    RejectionReported(Arc<PodInfo>, ClaimError),
+    /// With whether the status was written.
+    Reported(Arc<PodInfo>, bool),
     /// The writes of a pod's PreBind have returned.
     VolumesWritten {
         uid: String,
@@ -72,6 +74,9 @@ struct Scheduler {
     cache: Cache,
     queue: SchedulingQueue,
     nominator: Nominator,
+    services: ServiceSelectors,
+    /// By UID, the pods whose status is being written, with what is to follow.
+    reports: HashMap<String, Option<Report>>,
     next_start_node: usize,
     writes: FuturesUnordered<BoxFuture<'static, Outcome>>,
     /// For extenders and devices. They do not count against [`MAX_WRITES`].
@@ -99,6 +104,8 @@ pub(crate) async fn list_and_watch(
         cache: Cache::default(),
         queue: SchedulingQueue::new(config.backoff),
         nominator: Nominator::default(),
+        services: ServiceSelectors::default(),
+        reports: HashMap::new(),
         next_start_node: 0,
         writes: FuturesUnordered::new(),
         waits: FuturesUnordered::new(),
@@ -108,6 +115,10 @@ pub(crate) async fn list_and_watch(
     scheduler.namespaces.wait_for_sync().await?;
     let mut storage_events = scheduler.cache.storage.list_and_watch(client).await?;
     let mut device_events = scheduler.cache.devices.list_and_watch(client).await?;
+    let services = Lister::<Service>::new(client)?;
+    let (listed, revision) = services.snapshot().await?;
+    let mut service_events = services.events_after(revision);
+    listed.into_iter().for_each(|service| scheduler.services.apply(&WatchEvent::added(service, revision)));
     let (listed, revision) = nodes.snapshot().await?;
     let mut node_events = nodes.events_after(revision);
     listed.into_iter().for_each(|node| scheduler.on_node_event(&WatchEvent::added(node, revision)));
@@ -136,6 +147,7 @@ pub(crate) async fn list_and_watch(
         tokio::select! {
             Some(events) = pod_events.next() => events?.iter().for_each(|event| scheduler.on_pod_event(event)),
             Some(events) = node_events.next() => events?.iter().for_each(|event| scheduler.on_node_event(event)),
+            Some(events) = service_events.next() => events?.iter().for_each(|event| scheduler.services.apply(event)),
             Some(events) = storage_events.next() => scheduler.on_storage_events(events?),
             Some(events) = device_events.next() => scheduler.on_device_events(events?),
             Some(outcome) = scheduler.waits.next(), if !scheduler.waits.is_empty() => scheduler.on_outcome(outcome),
@@ -153,6 +165,9 @@ impl Scheduler {
 
     fn pod_info(&self, cached: &Cached<Pod>) -> Result<PodInfo, Error> {
         let mut pod = PodInfo::new(cached)?;
+        if pod.node_name.is_empty() && pod.controller.is_none() {
+            pod.service_selector = self.services.of(&pod);
+        }
         let profile = self.config.profiles.get(pod.scheduler_name());
         if let Some(defaults) = profile.and_then(|profile| profile.default_constraints.as_ref()) {
             podtopologyspread::apply_defaults(&mut pod, defaults);
@@ -202,7 +217,7 @@ impl Scheduler {
             self.queue.remove(&pod.uid);
             self.stop_waiting(&pod.uid);
             self.cache.devices.unreserve(&pod.uid);
-            self.end_nomination(&pod.uid, &pod.node_name);
+            self.end_nomination(&pod.uid, Some(&pod.node_name));
             let before = self.cache.pod(&pod.uid).map(|(old, _)| old);
             // Other labels or requests may make room for any pod.
             let is_changed = before.is_some_and(|old| {
@@ -211,29 +226,43 @@ impl Scheduler {
             });
             let is_new = before.is_none_or(|old| old.node_name.is_empty());
             self.cache.add_pod(pod.clone(), &pod.node_name);
-            if is_changed || is_new {
+            if is_changed {
+                self.queue.requeue_for_room();
+            } else if is_new {
+                let namespaces = |name: &str| self.namespaces.get(&ObjectKey::new("", name));
                 self.queue.requeue(|other| {
-                    is_changed || !other.terms.affinity.is_empty() || !other.spread_constraints.is_empty()
+                    (!other.terms.affinity.is_empty() && other.terms.has_affinity_to(&pod, &namespaces))
+                        || other.spread_constraints.iter().any(|constraint| constraint.counts(other, &pod))
                 });
             }
         } else if pod.is_gated || pod.awaits_generated_claim() {
             self.queue.remove(&pod.uid);
-        } else if !self.cache.has_pod(&pod.uid) && (!self.queue.contains(&pod.uid) || is_pod_updated(event)) {
-            // The nomination of an earlier leader.
-            if let Some(node) = pod.nominated_node.clone().filter(|_| event.old.is_none()) {
-                self.nominator.add(Nomination { pod: pod.clone(), node, victims: Vec::new() });
+        } else if !self.cache.has_pod(&pod.uid) {
+            let (is_updated, has_other_nomination) = match &event.old {
+                Some(old) => changes(old, cached)?,
+                None => (true, pod.nominated_node.is_some()),
+            };
+            if has_other_nomination {
+                self.adopt_nomination(&pod)?;
             }
-            self.queue.add(pod);
+            if is_updated || !self.queue.contains(&pod.uid) {
+                if let Some(nomination) = self.nominator.get_mut(&pod.uid) {
+                    nomination.pod = pod.clone();
+                    self.queue.requeue_for_room();
+                }
+                self.queue.add(pod);
+            }
         }
         Ok(())
     }
 
     /// Ends the nomination of a pod that goes to `node`. If that is another node, there is room for others.
-    fn end_nomination(&mut self, uid: &str, node: &str) {
-        let is_elsewhere = self.nominator.get(uid).is_some_and(|nomination| nomination.node != node);
+    fn end_nomination(&mut self, uid: &str, node: Option<&str>) {
+        let is_elsewhere =
+            self.nominator.get(uid).is_some_and(|nomination| Some(nomination.node.as_str()) != node);
         self.nominator.remove(uid);
         if is_elsewhere {
-            self.queue.requeue(|_| true);
+            self.queue.requeue_for_room();
         }
     }
 
@@ -244,7 +273,7 @@ impl Scheduler {
         self.cache.devices.unreserve(uid);
         let was_nominated = self.nominator.remove(uid);
         if self.cache.remove_pod(uid) || was_nominated {
-            self.queue.requeue(|_| true);
+            self.queue.requeue_for_room();
         }
     }
 
@@ -255,15 +284,15 @@ impl Scheduler {
             Outcome::Extended(queued, result) => self.on_extended(queued, result),
             Outcome::ClaimsWritten(written) => self.on_claims_written(written),
             Outcome::DevicesAttached(queued, node, result) => self.on_devices_attached(queued, node, result),
-            Outcome::Failed(queued) => self.on_failure(queued),
-            Outcome::RejectionReported(pod, error) => self.on_rejection_reported(pod, error),
+            Outcome::PreemptionFailed(pod) => self.on_preemption_failed(&pod),
+            Outcome::Reported(pod, is_written) => self.on_reported(&pod, is_written),
             Outcome::VolumesWritten { uid, attempt, result } => {
                 self.on_volumes_written(&uid, attempt, result)
             }
         }
     }
 
-    fn on_failure(&mut self, queued: QueuedPod) {
+    fn on_failure(&mut self, mut queued: QueuedPod) {
         let pod = queued.pod.clone();
         let current = self.pods.get(&pod.key).filter(|current| current.uid().is_ok_and(|uid| uid == pod.uid));
         // It may be bound after all: by a binding that only seemed to fail, or by another client.
@@ -271,25 +300,19 @@ impl Scheduler {
             return;
         }
         self.forget_pod(&pod.uid);
-        if current.is_some_and(|current| !current.is_deleting()) {
-            self.queue.add_unschedulable(queued, false, Instant::now());
-            self.queue.requeue(|other| other.uid == pod.uid);
+        if let Some(current) = self.writer.pending(&pod) {
+            // Its updates were ignored while it was assumed.
+            queued.pod = recover_sync(|| self.pod_info(&current)).map_or(queued.pod, Arc::new);
+            self.queue.add_unschedulable(queued, Obstacle::Error, Instant::now());
+            self.queue.retry(&pod.uid);
         }
     }
 
     /// Reports an error in a pod's status, and retries the pod.
     fn fail(&mut self, queued: QueuedPod, message: String) {
-        let cached = self
-            .pods
-            .get(&queued.pod.key)
-            .filter(|pod| self.pods.node_name(pod).is_empty() && !pod.is_deleting());
-        if let Some(cached) = cached.filter(|pod| pod.uid().is_ok_and(|uid| uid == queued.pod.uid)) {
-            let (writer, pod) = (self.writer.clone(), queued.pod.clone());
-            let report =
-                async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
-            self.spawn_report(report, Outcome::Done);
-        }
+        let pod = queued.pod.clone();
         self.on_failure(queued);
+        self.report_failure(pod, "SchedulerError", message);
     }
 
     /// `verdicts` is `None` until the extenders have been called.
@@ -322,6 +345,10 @@ impl Scheduler {
             Ok(node) => {
                 let (volumes, plans) = (cycle.pod_volumes(&node), cycle.claim_plans(&node));
                 drop(cycle);
+                if !volumes.is_empty() || !plans.is_empty() {
+                    // PreBind may take minutes, in which an autoscaler must not remove the node.
+                    self.report_nomination(pod.clone(), Some(node.clone()));
+                }
                 self.cache.devices.reserve(&pod.uid, plans);
                 self.assume_and_bind(queued, node, volumes);
             }
@@ -332,7 +359,7 @@ impl Scheduler {
                 self.handle_unschedulable(queued, &error, preempts.then_some(profile));
                 // No event says that an extender has changed its mind, or that a deallocation has failed.
                 if verdicts.is_some() || claim.is_some() {
-                    self.queue.requeue(|other| other.uid == pod.uid);
+                    self.queue.retry(&pod.uid);
                 }
                 if let Some(claim) = claim {
                     self.deallocate(pod, claim);
@@ -342,7 +369,7 @@ impl Scheduler {
     }
 
     fn assume_and_bind(&mut self, queued: QueuedPod, node: String, volumes: PodVolumes) {
-        self.end_nomination(&queued.pod.uid, &node);
+        self.end_nomination(&queued.pod.uid, Some(&node));
         self.cache.add_pod(queued.pod.clone(), &node);
         match volumes.is_empty() {
             true => self.bind(queued, node),
@@ -361,13 +388,11 @@ impl Scheduler {
                 .iter()
                 .find(|extender| !extender.spec.bind_verb.is_empty() && extender.is_interested(&queued.pod));
             let result = match binder {
-                Some(extender) => {
-                    let bound = extender.bind(&queued.pod, &node).await;
-                    if let Err(error) = bound {
-                        return Outcome::Error(queued, error.to_string());
-                    }
-                    Ok(())
-                }
+                Some(extender) => match extender.bind(&queued.pod, &node).await {
+                    Ok(()) => Ok(()),
+                    Err(_) if extender.spec.ignorable => recover(writer.bind(&queued.pod, &node)).await,
+                    Err(error) => return Outcome::Error(queued, error.to_string()),
+                },
                 None => recover(writer.bind(&queued.pod, &node)).await,
             };
             let Err(error) = result else {
@@ -384,57 +409,59 @@ impl Scheduler {
     /// Reports why a pod is unschedulable. With a profile, it preempts if that helps.
     fn handle_unschedulable(&mut self, queued: QueuedPod, error: &FitError, profile: Option<&Profile>) {
         let pod = queued.pod.clone();
-        let Some(cached) = self.pods.get(&pod.key) else { return };
+        // Its event is yet to come, and no victim must go for it.
+        if self.writer.pending(&pod).is_none() {
+            return;
+        }
         let preemption = match profile {
             None => Preemption::Skipped,
             Some(_) if !pod.may_preempt => Preemption::Never,
             Some(_) if self.awaits_victims(&pod, &error.resolvable) => Preemption::AwaitsVictims,
             Some(profile) => {
-                let preemption = self.preempt(&queued, &error.resolvable, profile);
+                let preemption = self.preempt(&pod, &error.resolvable, profile);
                 metrics::preempted(
                     self.nominator.get(&pod.uid).map_or(0, |nomination| nomination.victims.len()),
                 );
                 preemption
             }
         };
-        let message = error.message(preemption);
-        let node = self.nominator.get(&pod.uid).map(|nomination| nomination.node.clone());
-        self.queue.add_unschedulable(queued, node.is_some(), Instant::now());
-        let writer = self.writer.clone();
-        let rejection =
-            error.claim_error.clone().map(|error| Outcome::RejectionReported(pod.clone(), *error));
-        let report =
-            async move { writer.report_failure(&pod, &cached, "Unschedulable", &message, node).await };
-        self.spawn_report(report, rejection.unwrap_or(Outcome::Done));
+        let competes = !error.resolvable.is_empty()
+            || !pod.terms.affinity.is_empty()
+            || !pod.claims.is_empty()
+            || pod.may_need_devices();
+        let obstacle = match preemption {
+            Preemption::Nominated | Preemption::AwaitsVictims => Obstacle::Victims,
+            _ if competes => Obstacle::Pods,
+            _ => Obstacle::Nodes,
+        };
+        self.queue.add_unschedulable(queued, obstacle, Instant::now());
+        if let Some(error) = error.claim_error.clone() {
+            self.waiting.rejected.insert(pod.uid.clone(), (pod.clone(), *error));
+        }
+        self.report_failure(pod, "Unschedulable", error.message(preemption));
     }
 
     /// Reports that a pod is beyond a limit. No event makes the queue retry it.
     fn reject(&mut self, queued: QueuedPod, message: String) {
-        let (writer, pod) = (self.writer.clone(), queued.pod.clone());
-        let Some(cached) = self.pods.get(&pod.key) else { return };
-        self.queue.add_unschedulable(queued, false, Instant::now());
+        self.end_nomination(&queued.pod.uid, None);
         // With the reason Unschedulable, an autoscaler would add nodes for it.
-        let report =
-            async move { writer.report_failure(&pod, &cached, "SchedulerError", &message, None).await };
-        self.spawn_report(report, Outcome::Done);
-    }
-
-    /// Starts a write whose failure, even by a panic, changes nothing.
-    fn spawn_report(&mut self, report: impl Future<Output = ()> + Send + 'static, outcome: Outcome) {
-        self.writes.push(recover::<_, Error>(report.map(Ok)).map(|_| outcome).boxed());
+        self.report_failure(queued.pod.clone(), "SchedulerError", message);
+        self.queue.add_unschedulable(queued, Obstacle::Error, Instant::now());
     }
 }
 
-/// Whether an event has changed a pod's spec, labels, UID or generated claims.
-fn is_pod_updated(event: &WatchEvent<Pod>) -> bool {
+/// Whether a pod's spec, labels, UID or generated claims have changed; and whether its nominated node has.
+fn changes(old: &Cached<Pod>, new: &Cached<Pod>) -> Result<(bool, bool), Error> {
     #[derive(Deserialize, PartialEq)]
     struct Partial {
         metadata: Metadata,
-        status: Option<Status>,
+        #[serde(default)]
+        status: Status,
     }
-    #[derive(Deserialize, PartialEq)]
+    #[derive(Default, Deserialize, PartialEq)]
     #[serde(rename_all = "camelCase")]
     struct Status {
+        nominated_node_name: Option<String>,
         resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
     }
     #[derive(Deserialize, PartialEq)]
@@ -443,6 +470,7 @@ fn is_pod_updated(event: &WatchEvent<Pod>) -> bool {
         generation: Option<i64>,
         labels: Option<BTreeMap<String, String>>,
     }
-    let relevant = |pod: &Option<Cached<Pod>>| pod.as_ref()?.project::<Partial>().ok();
-    relevant(&event.old) != relevant(&event.new)
+    let (mut old, mut new) = (old.project::<Partial>()?, new.project::<Partial>()?);
+    let has_other_nomination = old.status.nominated_node_name.take() != new.status.nominated_node_name.take();
+    Ok((old != new, has_other_nomination))
 }

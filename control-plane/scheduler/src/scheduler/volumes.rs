@@ -61,15 +61,6 @@ impl Scheduler {
         self.check_prebinds();
     }
 
-    /// A PreFilter rejection is in the pod's status, so that the report of the next attempt cannot overtake it.
-    pub(super) fn on_rejection_reported(&mut self, pod: Arc<PodInfo>, error: ClaimError) {
-        if PodVolumeClaims::new(&pod, &self.cache.storage).err().as_ref() != Some(&error) {
-            self.queue.skip_backoff(&pod.uid);
-        } else if self.queue.contains(&pod.uid) {
-            self.waiting.rejected.insert(pod.uid.clone(), (pod, error));
-        }
-    }
-
     pub(super) fn start_prebind(&mut self, queued: QueuedPod, node: String, volumes: PodVolumes) {
         self.waiting.attempts += 1;
         let (uid, attempt) = (queued.pod.uid.clone(), self.waiting.attempts);

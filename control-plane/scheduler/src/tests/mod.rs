@@ -3,21 +3,23 @@
 mod devices;
 mod limits;
 mod profiles;
+mod queue;
 mod volumes;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use serde_json::{Value, json};
-use skiff_kube::Cached;
 use skiff_kube::cache::{ControllerRef, RawObject};
+use skiff_kube::{Cached, WatchEvent};
 
-use crate::algorithm::{Cycle, FitError, Preemption, schedule_pod};
+use crate::algorithm::{Cycle, FitError, Preemption, feasible_nodes, schedule_pod};
 use crate::cache::Cache;
 use crate::config::Profile;
 use crate::framework::PodInfo;
-use crate::nominator::Nominator;
+use crate::nominator::{Nomination, Nominator};
 use crate::preemption::{Budget, find_candidate};
+use crate::services::ServiceSelectors;
 
 static PROFILE: LazyLock<Profile> = LazyLock::new(Profile::default);
 
@@ -442,4 +444,35 @@ fn an_image_counts_once_for_each_node_that_has_it_now() {
     assert_eq!(cache.image_spread("i:2"), Some(0.5));
     cache.remove_node("n");
     assert_eq!(cache.image_spread("i:2"), None);
+}
+
+#[test]
+fn a_pod_without_a_controller_avoids_the_pods_of_its_service() {
+    let (mut cache, mut services) = (cluster(), ServiceSelectors::default());
+    let service = cached(
+        json!({ "metadata": { "name": "s", "namespace": "a" }, "spec": { "selector": { "app": "x" } } }),
+    );
+    services.apply(&WatchEvent::added(service.clone(), 1));
+    let stranger = pod_in("b", "stranger", "0", json!({}));
+    assert!(services.of(&stranger).is_none());
+    cache.add_pod(stranger, "b1");
+    cache.add_pod(pod("first", "0", json!({})), "a1");
+    let mut new = Arc::into_inner(pod("new", "0", json!({}))).unwrap();
+    new.service_selector = services.of(&new);
+    let scores = crate::plugins::podtopologyspread::scores(&new, &cache, &cache.nodes().collect::<Vec<_>>());
+    assert!(scores[0] < scores[1] && scores[1] < scores[2], "{scores:?}");
+    services.apply(&WatchEvent { revision: 2, old: Some(service), new: None });
+    assert!(services.of(&new).is_none());
+}
+
+#[test]
+fn the_nodes_for_scores_and_extenders_are_from_all_zones_even_with_a_nomination() {
+    let (mut cache, mut nominator, pod) = (Cache::default(), Nominator::default(), pod("p", "1", json!({})));
+    nominator.add(Nomination { pod: pod.clone(), node: "a0".to_owned(), victims: Vec::new() });
+    for (zone, expected) in [("a", 100), ("b", 50)] {
+        (0..100).for_each(|n| add_node(&mut cache, &format!("{zone}{n}"), zone, json!({})));
+        let found =
+            feasible_nodes(&Cycle::new(&pod, &cache, &nominator, &|_| None, &PROFILE), &mut 0).unwrap();
+        assert_eq!(found.iter().filter(|node| node.name.starts_with(zone)).count(), expected);
+    }
 }

@@ -74,3 +74,11 @@ fn a_bad_field_is_named_and_so_is_one_without_effect() {
     assert_eq!(ignored, ["parallelism"]);
     assert!(config.profiles.contains_key(SCHEDULER_NAME));
 }
+
+#[test]
+fn configz_shows_the_profiles_and_no_password() {
+    let (profiles, extender) =
+        (json!([{ "schedulerName": "own" }]), json!({ "urlPrefix": "http://a:secret@b" }));
+    let shown = parse(json!({ "profiles": profiles, "extenders": [extender] })).unwrap().0.configz();
+    assert!(shown["profiles"] == profiles && !shown.to_string().contains("secret"), "{shown}");
+}

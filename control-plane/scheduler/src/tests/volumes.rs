@@ -299,3 +299,13 @@ fn a_preemptor_has_victims_only_where_its_volume_is() {
     let high = pod("high", "1", json!({ "priority": 1, "volumes": volumes }));
     assert_eq!(victims(&cache, &high, json!({}), 0).unwrap(), "b1: b1");
 }
+
+#[test]
+fn of_equal_claims_the_pods_first_gets_the_existing_volume() {
+    let mut cache = cluster_with(json!({ "provisioner": "csi" }));
+    ["y", "z"].iter().for_each(|name| _ = claim(&mut cache, name, json!({})));
+    volume(&mut cache, "v", "", json!({}));
+    assume(&mut cache, &user("p", 0, &["z", "y", "z"]), "a1");
+    assert_eq!(cache.storage.assumed_claim_refs["v"].uid, "z");
+    assert_eq!(Vec::from_iter(cache.storage.assumed_nodes.keys()), ["y"]);
+}

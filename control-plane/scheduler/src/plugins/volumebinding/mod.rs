@@ -5,6 +5,8 @@
 
 mod binder;
 
+use std::collections::HashSet;
+
 use skiff_kube::ObjectKey;
 
 use self::binder::ClaimBinding;
@@ -71,9 +73,11 @@ impl<'a> PodVolumeClaims<'a> {
                 delayed.push((claim, class.ok_or(ClaimError::UnboundImmediate)?));
             }
         }
-        // The smallest PVC chooses first. Two volumes of a pod may name the same one.
-        delayed.sort_by_key(|(claim, _)| (claim.requested_bytes, &claim.key));
-        delayed.dedup_by_key(|(claim, _)| &claim.key);
+        // Two volumes of a pod may name the same PVC.
+        let mut seen = HashSet::new();
+        delayed.retain(|&(claim, _)| seen.insert(&claim.key));
+        // The smallest chooses first, and equal ones in the order of the pod's volumes.
+        delayed.sort_by_key(|(claim, _)| claim.requested_bytes);
         Ok(PodVolumeClaims { all, bound, delayed })
     }
 }
