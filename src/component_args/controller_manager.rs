@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use skiff_controllers::{Component, HpaConfig, NodeLifecycleConfig, SchedulerConfig};
 use skiff_kube::controller::RateLimit;
+use skiff_kube::controller::names::{ControllerName, EnabledControllers};
 use skiff_kube::leaderelection::LeaderElectionConfig;
 
 use super::secure_serving::SecureServing;
@@ -20,6 +21,7 @@ const MAX_SECONDS: u64 = 3600;
 /// The controllers' settings.
 #[derive(Debug, Default)]
 pub(crate) struct ControllerManagerArgs {
+    pub(crate) controllers: EnabledControllers,
     /// 0 keeps all pods.
     pub(crate) terminated_pod_gc_threshold: Option<usize>,
     pub(crate) hpa: HpaConfig,
@@ -42,13 +44,11 @@ impl ControllerManagerArgs {
         let (mut own, mut schedulers) = (CONTROLLER_MANAGER.args(settings), SCHEDULER.args(settings));
         args.ports.extend(SecureServing::take(Component::Controllers, &mut own, warnings));
         args.ports.extend(SecureServing::take(Component::Scheduler, &mut schedulers, warnings));
+        args.controllers = enabled_controllers(&own, warnings)?;
         let lifetime = value::duration(settings.text("certificate-lifetime")).unwrap_or(Duration::MAX);
         let controllers = leader_election::read(Component::Controllers, &own, warnings, |arg, warnings| {
             match arg.name.as_str() {
-                "controllers" => {
-                    let value = values_with_default(&own, &arg.name, "*").join(",");
-                    CONTROLLER_MANAGER.ignore(&Arg { name: arg.name.clone(), value, ..*arg }, warnings)
-                }
+                "controllers" | "enable-garbage-collector" => Ok(()),
                 // A shorter one is refused.
                 "cluster-signing-duration" if arg.duration().is_ok_and(|wanted| wanted >= lifetime) => {
                     warnings.push(format!(
@@ -117,6 +117,27 @@ impl ControllerManagerArgs {
         }
         Ok(())
     }
+}
+
+fn enabled_controllers(args: &[Arg], warnings: &mut Vec<String>) -> Result<EnabledControllers, ArgError> {
+    let last = |name: &str| args.iter().rfind(|arg| arg.name == name);
+    let items = value::list(&values_with_default(args, "controllers", "*,tokencleaner").join(","));
+    let is_unknown = |item: &&String| *item != "*" && !ControllerName::is_known(item.trim_start_matches('-'));
+    if let Some(arg) = last("controllers") {
+        for item in items.iter().filter(is_unknown) {
+            let problem = format!("{item:?} is not a known controller");
+            // K3s stops at any. Beside `*`, it changes nothing, and releases of Skiff have started with it.
+            if item.starts_with('-') || !items.iter().any(|item| item == "*") {
+                return Err(arg.invalid(problem));
+            }
+            warnings.push(format!("--{} controllers: {problem}", arg.flag));
+        }
+    }
+    let mut enabled = EnabledControllers::from_list(&items);
+    if last("enable-garbage-collector").map(Arg::bool).transpose()? == Some(false) {
+        enabled.disable(ControllerName::GarbageCollector);
+    }
+    Ok(enabled)
 }
 
 /// K3s stops at a bad file. Releases of Skiff did not read it, and their command lines must still start.
@@ -188,6 +209,32 @@ mod tests {
             assert_eq!(scheduler_config(&arg, &mut warnings).has_default_profile(), is_default);
             assert_eq!(warnings.len(), 1);
             assert!(warnings[0].contains("scheduler.yaml") && warnings[0].contains(problem), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn the_first_mention_of_a_controller_decides_and_the_star_enables_the_rest() {
+        use ControllerName::{GarbageCollector, Job, PodGc};
+        for (flag, expected, warned) in [
+            ("controllers=*,tokencleaner,-service,-route-controller,-svm", Some([true; 3]), 0),
+            ("controllers=podgc,job-controller", Some([false, true, true]), 0),
+            (
+                "controllers=*,-job,job-controller,pod-garbage-collector-controller,-podgc",
+                Some([true, false, true]),
+                0,
+            ),
+            ("controllers+=-podgc", Some([true, true, false]), 0),
+            ("enable-garbage-collector=false", Some([false, true, true]), 0),
+            ("controllers=*,jobs", Some([true; 3]), 1),
+            ("controllers=*,-jobs", None, 0),
+            ("controllers=jobs", None, 0),
+        ] {
+            let mut warnings = Vec::new();
+            let enabled =
+                enabled_controllers(&[Arg::parse("kube-controller-manager-arg", flag)], &mut warnings);
+            let runs =
+                enabled.ok().map(|enabled| [GarbageCollector, Job, PodGc].map(|name| enabled.contains(name)));
+            assert_eq!((runs, warnings.len()), (expected, warned), "{flag}");
         }
     }
 

@@ -36,15 +36,6 @@ fn disables_a_privilege_gate(list: &str) -> bool {
     turned_off(list).any(|gate| PRIVILEGE_GATES.contains(&gate.trim_start_matches("kube:")))
 }
 
-/// Whether `--controllers` leaves one out, other than those of a cloud provider, which Skiff does not have.
-fn disables_a_controller(list: &str) -> bool {
-    let cloud = ["service", "service-lb", "route", "node-route", "cloud-node-lifecycle"];
-    let items = value::list(list);
-    let mut disabled = items.iter().filter_map(|item| item.strip_prefix('-'));
-    !items.iter().any(|item| item == "*")
-        || disabled.any(|name| !cloud.contains(&name.trim_end_matches("-controller")))
-}
-
 /// Flags common to all.
 pub(super) const COMMON: &[(&str, Rule)] = &[
     ("feature-gates", Switches(disables_a_privilege_gate)),
@@ -76,13 +67,16 @@ pub(crate) static APISERVER: Component = Component {
         "authorization-config",
         "authorization-mode",
         "authorization-webhook-config-file",
+        "egress-selector-config-file",
         "enable-admission-plugins",
         "encryption-provider-config",
         "oidc-required-claim",
+        "requestheader-allowed-names",
         "service-account-key-file",
         "service-account-max-token-expiration",
         "service-account-signing-endpoint",
         "service-account-signing-key-file",
+        "strict-transport-security-directives",
         "tls-sni-cert-key",
         "tls-cipher-suites",
         "tls-min-version",
@@ -105,9 +99,7 @@ pub(crate) static APISERVER: Component = Component {
              proxy-client-cert-file proxy-client-key-file requestheader-client-ca-file",
             Refused(OWN_CA),
         ),
-        ("requestheader-allowed-names", Only("system:auth-proxy", "the front proxy's common name is fixed")),
         ("disable-http2-serving", Only("false", "HTTP/2 is always served")),
-        ("egress-selector-config-file", Refused("kubelets and pods are reached through the agent tunnels")),
         ("enable-bootstrap-token-auth", Only("true", "bootstrap tokens are always accepted")),
         (
             "etcd-cafile etcd-certfile etcd-keyfile etcd-servers etcd-servers-overrides",
@@ -116,7 +108,6 @@ pub(crate) static APISERVER: Component = Component {
             ),
         ),
         ("etcd-prefix", Only("/registry", "the key prefix is fixed")),
-        ("strict-transport-security-directives", Refused("no Strict-Transport-Security header is sent")),
         ("runtime-config", Switches(has_false)),
         ("enable-logs-handler", Stricter("false")),
         ("enable-aggregator-routing enable-priority-and-fairness", Stricter("true")),
@@ -144,7 +135,7 @@ pub(crate) static APISERVER: Component = Component {
 
 pub(crate) static CONTROLLER_MANAGER: Component = Component {
     flags: &["kube-controller-arg", "kube-controller-manager-arg"],
-    honoured: &["terminated-pod-gc-threshold"],
+    honoured: &["enable-garbage-collector", "terminated-pod-gc-threshold"],
     rules: &[
         (
             "cluster-signing-duration",
@@ -153,12 +144,9 @@ pub(crate) static CONTROLLER_MANAGER: Component = Component {
         ("cluster-signing-* root-ca-file", Refused(OWN_CA)),
         ("service-account-private-key-file", Refused(OWN_KEYS)),
         ("legacy-service-account-token-clean-up-period", Refused("unused token Secrets are not deleted")),
-        // K3s sets it, and its hardening guide has; the controllers here hold no credentials.
-        ("use-service-account-credentials", Harmless),
-        ("enable-garbage-collector", Only("true", "the garbage collector always runs")),
+        ("use-service-account-credentials", Stricter("true")),
         ("allocate-node-cidrs", Stricter("true")),
         ("configure-cloud-routes", Stricter("false")),
-        ("controllers", Switches(disables_a_controller)),
         IN_PROCESS,
     ],
 };

@@ -29,13 +29,9 @@ fn plus_and_minus_keep_the_default_of_k3s() {
         values_with_default(&args, "a", "k3s").join(" ")
     };
     assert_eq!(["b=1", "a=1 a=2", "a+=1 --a-=2", "a=1 a-=2"].map(values), ["k3s", "1 2", "2 k3s 1", "2 1"]);
-    for (text, is_accepted) in [
-        ("controllers+=bootstrapsigner", true),
-        ("controllers=bootstrapsigner", false),
-        ("controllers+=-csrapproving", false),
-        ("cluster-signing-duration=87600h", true),
-        ("cluster-signing-duration=24h", false),
-    ] {
+    for (text, is_accepted) in
+        [("cluster-signing-duration=87600h", true), ("cluster-signing-duration=24h", false)]
+    {
         let (settings, mut warnings) =
             (settings(&format!("--kube-controller-manager-arg={text}")), Vec::new());
         assert_eq!(ControllerManagerArgs::read(&settings, &mut warnings).is_ok(), is_accepted, "{text}");
@@ -57,13 +53,11 @@ fn what_would_weaken_safety_is_refused_unless_it_is_so_anyway() {
         (&APISERVER, "feature-gates=A=true", "warned"),
         (&APISERVER, "feature-gates=WatchList=false", "warned"),
         (&APISERVER, "feature-gates+=A=true,ProcMountType=false", "refused"),
-        (&CONTROLLER_MANAGER, "use-service-account-credentials=true", "warned"),
+        (&CONTROLLER_MANAGER, "use-service-account-credentials=true", "silent"),
         (&APISERVER, "encrytion-provider-config=hunter2", "refused"),
         (&APISERVER, "insecure-bind-address=hunter2", "warned"),
         (&CONTROLLER_MANAGER, "cert-dir=hunter2", "warned"),
         (&CONTROLLER_MANAGER, "cluster-signing-kubelet-client-key-file=hunter2", "refused"),
-        (&CONTROLLER_MANAGER, "controllers=*,tokencleaner,-service,-route", "warned"),
-        (&CONTROLLER_MANAGER, "controllers=*,-csrapproving", "refused"),
         (&SCHEDULER, "config=hunter2", "warned"),
         (&SCHEDULER, "profiling=false", "silent"),
     ] {

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use skiff_apiserver::auth::{ServiceKeys, X509Identity};
+use skiff_apiserver::auth::{FrontProxyName, ServiceKeys, X509Identity};
 use skiff_apiserver::storage::Keys;
 use skiff_apiserver::{ApiServer, FrontProxy, Options};
 use skiff_control_plane::files;
@@ -26,6 +26,7 @@ use super::apiserver_args::ServiceKeyFiles;
 use super::audit::AuditLog;
 use super::config::Config;
 use skiff_net::serve::Stop;
+use skiff_net::tls::FrontProxyCertificate;
 
 /// As upstream's. `kubectl delete -f` still finds the objects that follow their Namespace in a manifest, and the
 /// other servers stop admitting new ones.
@@ -58,14 +59,16 @@ pub(super) fn start(
         address: address.to_owned(),
         reached: Some(server),
         ranges: Some(config.network.ranges.clone()),
-        seats: skiff_apiserver::SEATS,
+        seats: config.apiserver.seats(),
         version: skiff_kubelet::VERSION.to_owned(),
         stop: stop.receiver(),
     };
     let mut settings = config.apiserver.load()?;
     settings.secondary_service_cidr = config.network.service_cidrs.get(1).copied();
     settings.egress_selector_mode = config.network.egress_selector_mode;
+    settings.peer_ca_bundle = config.apiserver.peer_ca_bundle();
     settings.namespace_grace_period = NAMESPACE_GRACE_PERIOD;
+    settings.controllers = config.controller_manager.controllers.clone();
     ApiServer::with_config(options, settings).map(Some)
 }
 
@@ -151,6 +154,8 @@ pub(super) fn with_identity(router: Router) -> Router {
                 ApiServer::observe_client_certificate(not_after);
             }
             request.extensions_mut().insert(identity);
+        } else if let Some(proxy) = request.extensions_mut().remove::<FrontProxyCertificate>() {
+            request.extensions_mut().insert(FrontProxyName(proxy.common_name));
         }
         next.run(request)
     }))

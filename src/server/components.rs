@@ -228,7 +228,11 @@ fn supervisor_port(config: &Config, pki: &Pki, router: axum::Router) -> Result<P
         name: "supervisor",
         router: skiff_apiserver::http::with_body_drain(Access::new(&[], true).guard(router)),
         direct: None,
-        tls: ServerTls::with_sni(&tls, &config.apiserver.sni)?,
+        tls: ServerTls::with_front_proxies(
+            &tls,
+            &config.apiserver.sni,
+            Some(pki.file(Ca::RequestHeader.path(), "crt")),
+        )?,
         identify: |client, extensions| {
             extensions.insert(skiff_control_plane::supervisor::ClientCertificate(client.certificate.clone()));
         },
@@ -277,6 +281,7 @@ async fn start_api(
         let manager = manager.with_rate_limit(config.controller_manager.rate_limit);
         let manager = manager.with_host_time_zone(follows_host_zone);
         let args = &config.controller_manager;
+        let manager = manager.with_controllers(args.controllers.clone());
         let manager = manager.with_node_lifecycle_config(args.node_lifecycle);
         let manager = manager.with_local_heartbeats(heartbeats.clone());
         let manager = manager.with_force_detach_on_timeout(!args.disable_force_detach_on_timeout);

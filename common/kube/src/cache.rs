@@ -94,6 +94,11 @@ pub trait WatchCache: Send + Sync {
     fn watch(&self, after: i64) -> BoxStream<'static, Result<Vec<RawEvent>, Error>>;
     /// Waits until a write to this resource is visible.
     async fn wait_for(&self, revision: i64) -> Result<(), Error>;
+    /// Waits until every write is visible that the datastore has committed by now, whoever made it. The default is for
+    /// a cache that does not lag.
+    async fn wait_until_current(&self) -> Result<(), Error> {
+        self.wait_for(1).await
+    }
 }
 
 /// A cached object of the kind `K`, not decoded yet.
@@ -277,6 +282,12 @@ impl<K: 'static> Lister<K> {
     /// Waits for the initial list.
     pub async fn wait_for_sync(&self) -> Result<(), Error> {
         self.cache.wait_for(1).await
+    }
+
+    /// Waits until it shows all that the datastore has committed by now.
+    #[doc(hidden)]
+    pub async fn wait_until_current(&self) -> Result<(), Error> {
+        self.cache.wait_until_current().await
     }
 
     /// Waits for the initial list; returns all objects and their resourceVersion.

@@ -23,8 +23,8 @@ pub struct Written {
     pub revision: i64,
 }
 
-/// An API server in this process, as one user sees it. Requests pass admission, but neither authorization nor
-/// flow control.
+/// An API server in this process, as one user sees it. Requests pass audit, authorization and admission; those for
+/// one object skip flow control, and reads of a watch cache skip all of it.
 #[async_trait]
 pub trait Loopback: Client {
     /// [`Client::send`], with the revision that a watch cache must reach to show the write.
@@ -56,6 +56,12 @@ pub trait Loopback: Client {
 
 /// An API server that hands out loopback clients.
 pub trait LoopbackServer: Send + Sync + 'static {
-    /// A client with a user name, for admission, and a field manager.
+    /// A client of a user in `system:masters`, with a field manager.
     fn loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback>;
+
+    /// The same for a user that is held to its roles; a service account is in its usual groups. The default is for a
+    /// server without authorization.
+    fn unprivileged_loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
+        self.loopback(user, field_manager)
+    }
 }

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use axum::http::HeaderValue;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use skiff_kube::ObjectKey;
+use skiff_kube::controller::names::EnabledControllers;
 use skiff_kube::zpages::ZPages;
 use skiff_store_api::Store;
 use skiff_tracing::Tracer;
@@ -27,11 +29,12 @@ use crate::egress::{EgressSelectorMode, NodeDialer};
 use crate::engine::{Engine, Network, Ranges, ServiceAllocator};
 use crate::flowcontrol::FlowControl;
 use crate::openapi_cache::OpenApiCache;
+use crate::peers::Peers;
 use crate::request::Target;
-use crate::resource::Registry;
+use crate::resource::{Registry, RuntimeConfig};
 use crate::rest::{self, InProcessApi};
 use crate::storage::{EncryptionConfig, Keys, Storage};
-use crate::webhook::{FrontProxy, WebhookClient};
+use crate::webhook::{FrontProxy, RetiredCas, WebhookClient};
 
 /// The Kubernetes version that is served.
 const MAJOR: &str = "1";
@@ -91,10 +94,19 @@ pub struct Config {
     pub egress_selector_mode: EgressSelectorMode,
     /// Whether `kubelet-preferred-address-types` has ExternalIP before InternalIP.
     pub prefers_external_ip: bool,
+    /// The built-in APIs that are turned off.
+    pub runtime_config: RuntimeConfig,
+    /// The CA bundle (PEM) of the other servers. With it, they get the requests for what is turned off here.
+    pub peer_ca_bundle: Option<Vec<u8>>,
+    /// The directives of the `Strict-Transport-Security` header; without any it is not sent.
+    pub strict_transport_security: Vec<String>,
     /// The names and values that `/flagz` shows.
     pub flags: Vec<(String, String)>,
     /// How long the content of a terminating namespace is left alone; by default not at all.
     pub namespace_grace_period: Duration,
+    /// Which of kube-controller-manager's controllers run; some of them are in the API server.
+    #[doc(hidden)]
+    pub controllers: EnabledControllers,
     /// Reports to the health check `log` how long the current write to the log has taken.
     pub log_blocked_for: Option<fn() -> Duration>,
 }
@@ -112,17 +124,24 @@ pub struct ApiServer {
     /// Calls webhooks and aggregated API servers.
     pub(crate) webhook_client: Arc<WebhookClient>,
     pub(crate) proxy: watch::Sender<Option<FrontProxy>>,
+    pub(crate) retired_cas: RetiredCas,
     pub(crate) engine: Engine,
     pub(crate) authenticator: Authenticator,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) tokens: Arc<Tokens>,
     pub(crate) audit: Option<Arc<Audit>>,
     pub(crate) tracer: OnceLock<Tracer>,
+    /// The name of its identity Lease.
+    pub(crate) id: OnceLock<String>,
     pub(crate) documents: OpenApiCache,
     pub(crate) flow_control: FlowControl,
     pub(crate) request_timeout: Duration,
     pub(crate) prefers_external_ip: bool,
+    pub(crate) runtime_config: RuntimeConfig,
+    pub(crate) peers: Option<Peers>,
+    pub(crate) strict_transport_security: Option<HeaderValue>,
     pub(crate) namespace_grace_period: Duration,
+    pub(crate) controllers: EnabledControllers,
     pub(crate) log_blocked_for: Option<fn() -> Duration>,
     pub(crate) version: Value,
     pub(crate) zpages: ZPages,
@@ -170,8 +189,16 @@ impl ApiServer {
         storage.use_keys(options.encryption);
         storage.use_encryption_config(config.encryption);
         let text = |error: crate::error::Error| error.to_string();
+        let egress = config.authentication.egress.clone();
+        let has_own_client = config.authentication.has_webhook()
+            || config.authorization.has_webhook()
+            || options.audit.as_ref().is_some_and(|audit| audit.webhook.is_some());
+        if has_own_client && egress.control_plane.is_proxy() {
+            let why = "a controlplane proxy is not supported with a token, authorization or audit webhook";
+            return Err(format!("egress-selector-config-file: {why}"));
+        }
         let webhook_client =
-            Arc::new(WebhookClient::new(&registry, config.egress_selector_mode).map_err(text)?);
+            Arc::new(WebhookClient::new(&registry, config.egress_selector_mode, egress).map_err(text)?);
         webhook_client.set_front_proxy(options.proxy.clone());
         let caches = Caches::new(storage.clone(), webhook_client.clone(), options.stop.clone());
         let mut authorizer = Authorizer::new(&registry, &caches).map_err(text)?;
@@ -194,6 +221,8 @@ impl ApiServer {
             options.ranges.and_then(|ranges| ServiceAllocator::new(ranges, service_cidrs.clone(), &registry));
         let tokens = Arc::new(Tokens::with_config(&options.keys, &options.issuer, &config.authentication)?);
         let version = version(&options.version);
+        let directives = HeaderValue::try_from(config.strict_transport_security.join("; "))
+            .map_err(|error| format!("invalid Strict-Transport-Security directives: {error}"))?;
         Ok(Arc::new(ApiServer {
             engine: Engine::new(storage, caches, admission, services),
             authenticator: Authenticator::with_config(
@@ -206,16 +235,22 @@ impl ApiServer {
             in_process: watch::Sender::default(),
             webhook_client,
             proxy: watch::Sender::new(options.proxy),
+            retired_cas: RetiredCas::default(),
             registry,
             authorizer,
             tokens,
             audit: options.audit.map(Arc::new),
             tracer: OnceLock::new(),
+            id: OnceLock::new(),
             documents: OpenApiCache::default(),
             flow_control: FlowControl::new(options.seats),
             request_timeout: config.request_timeout.unwrap_or(REQUEST_TIMEOUT).min(MAX_REQUEST_TIMEOUT),
             prefers_external_ip: config.prefers_external_ip,
+            runtime_config: config.runtime_config,
+            peers: config.peer_ca_bundle.map(Peers::new),
+            strict_transport_security: Some(directives).filter(|directives| !directives.is_empty()),
             namespace_grace_period: config.namespace_grace_period,
+            controllers: config.controllers,
             log_blocked_for: config.log_blocked_for,
             zpages: ZPages::new("kube-apiserver", crate::object::text(&version, "gitVersion"), config.flags),
             version,
@@ -243,6 +278,9 @@ impl ApiServer {
     pub fn renew(&self, keys: &ServiceKeys, ca_bundle: String, proxy: FrontProxy) -> Result<(), String> {
         self.tokens.replace(keys)?;
         self.webhook_client.set_front_proxy(Some(proxy.clone()));
+        if let Some(old) = self.proxy.borrow().clone().filter(|old| *old != proxy) {
+            self.retired_cas.retire(old);
+        }
         self.proxy.send_replace(Some(proxy));
         self.ca_bundle.send_replace(ca_bundle);
         Ok(())
@@ -309,6 +347,11 @@ impl ApiServer {
     /// The resources that are served now.
     pub(crate) fn registry(&self) -> Arc<Registry> {
         self.served.borrow().clone()
+    }
+
+    /// Those of them that discovery and OpenAPI show.
+    pub(crate) fn published(&self) -> Arc<Registry> {
+        self.runtime_config.filter(self.registry())
     }
 
     /// An object of a built-in resource in version `v1`.

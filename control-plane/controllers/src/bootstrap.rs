@@ -12,7 +12,7 @@ use skiff_kube::core::{ConfigMap, Secret};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, now_seconds};
 use skiff_kubeapis::bootstrap_token::{self, BootstrapToken};
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 /// The key in `cluster-info` whose value is signed.
 const KUBECONFIG_KEY: &str = "kubeconfig";
@@ -20,8 +20,11 @@ const KUBECONFIG_KEY: &str = "kubeconfig";
 const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(TokenCleaner { secrets: context.lister()? });
-    context.spawn(BootstrapSigner { secrets: context.lister()?, config_maps: context.lister()? });
+    context.spawn(ControllerName::TokenCleaner, TokenCleaner { secrets: context.lister()? });
+    context.spawn(
+        ControllerName::BootstrapSigner,
+        BootstrapSigner { secrets: context.lister()?, config_maps: context.lister()? },
+    );
     Ok(())
 }
 

@@ -10,10 +10,13 @@ use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watc
 use skiff_kube::labels::Selector;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey};
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(ClusterRoleAggregationController { roles: context.lister()? });
+    context.spawn(
+        ControllerName::ClusterRoleAggregation,
+        ClusterRoleAggregationController { roles: context.lister()? },
+    );
     Ok(())
 }
 
@@ -49,12 +52,16 @@ impl Controller for ClusterRoleAggregationController {
         let selectors: Vec<Selector> =
             selectors.filter_map(|selector| Selector::new(selector).ok()).collect();
         let mut rules = Vec::new();
-        // The list is sorted by name, so the order of the rules is stable.
-        for source in self.roles.all().iter().filter(|source| source.name() != key.name) {
-            if !selectors.iter().any(|selector| selector.matches(|label| source.label(label))) {
-                continue;
-            }
-            for rule in source.decode()?.rules.into_iter().flatten() {
+        let position = |source: &Cached<ClusterRole>| {
+            selectors.iter().position(|selector| selector.matches(|label| source.label(label)))
+        };
+        let others = self.roles.all().into_iter().filter(|source| source.name() != key.name);
+        let mut sources: Vec<_> = others.filter_map(|source| Some((position(&source)?, source))).collect();
+        // By selector, and then by name, as the list is.
+        sources.sort_by_key(|(position, _)| *position);
+        // One that cannot be decoded grants nothing, and must not keep the rules of others from being revoked.
+        for source in sources.iter().filter_map(|(_, source)| source.decode().ok()) {
+            for rule in source.rules.into_iter().flatten() {
                 if !rules.contains(&rule) {
                     rules.push(rule);
                 }

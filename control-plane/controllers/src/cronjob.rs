@@ -16,7 +16,7 @@ use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, now_seconds, time
 use skiff_kubeapis::cron::{self, ScheduleError, Tz};
 
 use crate::job::{COMPLETE, FAILED, has_condition, is_finished};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::allowance::Allowance;
 use crate::util::controller_ref::controller_keys;
 use crate::util::requeue::requeue_within;
@@ -30,11 +30,12 @@ const DEFAULT_SUCCESSFUL_JOBS_HISTORY_LIMIT: usize = 3;
 const DEFAULT_FAILED_JOBS_HISTORY_LIMIT: usize = 1;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(CronJobController {
+    let controller = CronJobController {
         cron_jobs: context.lister()?,
         jobs: context.lister()?,
         host_time_zone: context.options.host_time_zone,
-    });
+    };
+    context.spawn(ControllerName::CronJob, controller);
     Ok(())
 }
 
@@ -124,9 +125,7 @@ impl Controller for CronJobController {
         let Some(cron_job) = self.cron_jobs.get_decoded(key)? else { return Ok(None) };
         let mut status = cron_job.status.clone().unwrap_or_default();
         let jobs = self.jobs_of(context, &cron_job, &status).await?;
-        record_job_events(context, &cron_job, &status, &jobs);
-        let mut active: Vec<Job> =
-            jobs.iter().filter(|job| is_scheduled(job) && !is_finished(job)).cloned().collect();
+        let mut active = active_jobs(context, &cron_job, &status, &jobs);
         let completed = jobs.iter().filter_map(|job| job.status.as_ref()?.completion_time.clone()).max();
         status.last_successful_time = status.last_successful_time.max(completed);
         let next = match cron_job.is_deleting() || cron_job.spec.suspend == Some(true) {
@@ -154,14 +153,12 @@ impl CronJobController {
         let without_spec = |job: Job| Job { spec: None, ..job };
         let mut jobs =
             cached.iter().map(|job| job.decode().map(without_spec)).collect::<Result<Vec<Job>, _>>()?;
-        let is_own =
-            |job: &Job| controller_of(&job.metadata).is_some_and(|owner| owner.uid == cron_job.uid());
         let mut seen: HashSet<&str> = cached.iter().map(|job| job.name()).collect();
         let unseen: Vec<&str> =
             active_names(status).filter(|name| seen.insert(name)).take(MAX_LIVE_READS).collect();
         for name in unseen {
             match context.get_live(&self.jobs, &ObjectKey::new(cron_job.namespace(), name)).await {
-                Ok(job) if is_own(&job) => jobs.push(without_spec(job)),
+                Ok(job) if is_own(cron_job, &job) => jobs.push(without_spec(job)),
                 Err(error) if !error.is_not_found() => return Err(error),
                 _ => {}
             }
@@ -181,8 +178,7 @@ impl CronJobController {
         let Some((schedule, zone)) = parse_schedule(context, cron_job) else { return Ok(None) };
         let names_zone = spec.time_zone.is_some() || spec.schedule.contains("TZ=");
         let schedule = if self.host_time_zone && !names_zone { schedule.in_host_zone() } else { schedule };
-        let last = status.last_schedule_time.as_ref().or(cron_job.metadata.creation_timestamp.as_ref());
-        let (last, now) = (last.map_or(0, |time| time.0.as_second()), now_seconds());
+        let (last, now) = (last_schedule_time(cron_job, status), now_seconds());
         let earliest =
             spec.starting_deadline_seconds.map_or(last, |seconds| last.max(now.saturating_sub(seconds)));
         let due = schedule.most_recent(last, now);
@@ -220,7 +216,7 @@ impl CronJobController {
         Ok(next)
     }
 
-    /// Creates the Job of a scheduled time; `None` if it exists already.
+    /// Creates the Job of a scheduled time; `None` if it has finished already, or if another's has its name.
     async fn create_job(
         &self,
         context: &ReconcileContext,
@@ -236,7 +232,10 @@ impl CronJobController {
                 context.normal(cron_job, "SuccessfulCreate", format!("Created job {}", job.name()));
                 Ok(Some(job))
             }
-            Err(error) if error.is_already_exists() => Ok(None),
+            Err(error) if error.is_already_exists() => {
+                let job = context.get_live(&self.jobs, &job.key()).await?;
+                Ok((is_own(cron_job, &job) && !is_finished(&job)).then_some(job))
+            }
             Err(error) if error.is_namespace_terminating() => Err(error),
             Err(error) => {
                 context.warning(cron_job, "FailedCreate", format!("Error creating job: {error}"));
@@ -296,14 +295,28 @@ fn active_names(status: &CronJobStatus) -> impl Iterator<Item = &str> {
     status.active.iter().flatten().filter_map(|job| job.name.as_deref()).filter(|name| !name.is_empty())
 }
 
-/// Whether the controller created the Job. One from `kubectl create job --from` has the CronJob as its owner too,
-/// but the `concurrencyPolicy` does not apply to it.
-fn is_scheduled(job: &Job) -> bool {
-    job.annotation(SCHEDULED_TIMESTAMP).is_some()
+fn is_own(cron_job: &CronJob, job: &Job) -> bool {
+    controller_of(&job.metadata).is_some_and(|owner| owner.uid == cron_job.uid())
 }
 
-/// Reports how the Jobs differ from `status.active`.
-fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &CronJobStatus, jobs: &[Job]) {
+/// The Unix time after which the next Job is due.
+fn last_schedule_time(cron_job: &CronJob, status: &CronJobStatus) -> i64 {
+    let last = status.last_schedule_time.as_ref().or(cron_job.metadata.creation_timestamp.as_ref());
+    last.map_or(0, |time| time.0.as_second())
+}
+
+/// The Jobs to which the `concurrencyPolicy` applies: the unfinished ones of `status.active`, and those whose name
+/// shows that the status write after their creation was lost. One from `kubectl create job --from` is neither.
+/// Reports how the Jobs differ from the status.
+fn active_jobs(
+    context: &ReconcileContext,
+    cron_job: &CronJob,
+    status: &CronJobStatus,
+    jobs: &[Job],
+) -> Vec<Job> {
+    let unrecorded = last_schedule_time(cron_job, status) / 60..=now_seconds() / 60;
+    let minute = |name: &str| name.strip_prefix(cron_job.name())?.strip_prefix('-')?.parse::<i64>().ok();
+    let mut active = Vec::new();
     let mut missing: HashSet<&str> = active_names(status).collect();
     for job in jobs {
         let (name, was_active) = (job.name(), missing.remove(job.name()));
@@ -312,7 +325,10 @@ fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &Cr
                 let message = format!("Saw completed job: {name}, condition: {condition}");
                 context.normal(cron_job, "SawCompletedJob", message);
             }
-            None if !is_scheduled(job) => {
+            None if was_active || minute(name).is_some_and(|minute| unrecorded.contains(&minute)) => {
+                active.push(job.clone())
+            }
+            None => {
                 let message = format!("Saw a job that the controller did not create or forgot: {name}");
                 context.warning(cron_job, "UnexpectedJob", message);
             }
@@ -322,6 +338,7 @@ fn record_job_events(context: &ReconcileContext, cron_job: &CronJob, status: &Cr
     for name in active_names(status).filter(|name| missing.contains(name)) {
         context.normal(cron_job, "MissingJob", format!("Active job went missing: {name}"));
     }
+    active
 }
 
 /// The schedule and `spec.timeZone`; `None`, with an event, if either is invalid.

@@ -128,7 +128,6 @@ impl History {
         cached: &Cached<O>,
         owner: &O,
     ) -> Result<History, Error> {
-        revisions.wait_for_sync().await?;
         let claimed = manager.claim(revisions).await?;
         let mut old = claimed.iter().map(Cached::decode).collect::<Result<Vec<_>, _>>()?;
         old.sort_by_key(|revision| revision.revision);
@@ -150,6 +149,11 @@ impl History {
                 Some(equal) => equal,
             };
         Ok(History { update, old, collision_count })
+    }
+
+    /// Takes out the old revisions that have the very data of the newest.
+    pub(crate) fn take_duplicates(&mut self) -> Vec<ControllerRevision> {
+        self.old.extract_if(.., |old| data(old) == data(&self.update)).collect()
     }
 
     /// Deletes the oldest revisions that are not live, down to `revisionHistoryLimit`.

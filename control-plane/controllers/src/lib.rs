@@ -2,11 +2,12 @@
 //!
 //! Each module is named after its counterpart in upstream's `pkg/controller`, and has a `start` that
 //! `manager` calls. A controller implements [`skiff_kube::controller::Controller`] and reaches the API only through
-//! a [`skiff_kube::Loopback`]; `util` has what several share. The namespace and CRD controllers are in the API
-//! server, which needs them even where these are disabled.
+//! a [`skiff_kube::Loopback`], as upstream's service account and within its role; `util` has what several share.
+//! The namespace and CRD controllers are in the API server, which needs them even where these are disabled.
 //!
 //! Upstream: `cmd/kube-controller-manager` and `pkg/controller`.
 
+mod accounts;
 mod bootstrap;
 mod certificates;
 mod clusterroleaggregation;

@@ -8,7 +8,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use skiff_health::{Area, Check};
+pub(crate) use skiff_kube::controller::names::ControllerName;
+use skiff_kube::controller::names::{ACCOUNT_NAMESPACE, EnabledControllers};
 use skiff_kube::controller::{self, Controller, RateLimit};
+use skiff_kube::core::Pod;
 use skiff_kube::events::Recorder;
 use skiff_kube::leaderelection::{InvalidTiming, LeaderElectionConfig, LeaderElector, Term};
 use skiff_kube::{Error, Lister, Loopback, LoopbackServer, Object};
@@ -24,11 +27,13 @@ use crate::podautoscaler::{HpaConfig, MetricsClient};
 const TERMINATED_POD_GC_THRESHOLD: usize = 12_500;
 /// The delay before all controllers restart after one has ended.
 const RESTART_DELAY: Duration = Duration::from_secs(5);
+const CACHE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Starts the controllers of one module.
 type Start = fn(&mut ControllerContext) -> Result<(), Error>;
 
-const CONTROLLERS: [Start; 21] = [
+const CONTROLLERS: &[Start] = &[
+    crate::accounts::start,
     crate::bootstrap::start,
     crate::certificates::start,
     crate::clusterroleaggregation::start,
@@ -69,11 +74,16 @@ impl Component {
             Component::Scheduler => "kube-scheduler",
         }
     }
+
+    fn user(self) -> String {
+        format!("system:{}", self.name())
+    }
 }
 
 /// The settings of the controllers.
 #[derive(Clone)]
 pub(crate) struct Options {
+    pub(crate) controllers: EnabledControllers,
     pub(crate) signer: Option<Arc<dyn Signer>>,
     /// `None` for the cluster's own metrics APIs.
     pub(crate) metrics_client: Option<Arc<dyn MetricsClient>>,
@@ -90,9 +100,11 @@ pub(crate) struct Options {
 
 /// What a controller is started with. Its tasks end when the lease is lost.
 pub(crate) struct ControllerContext {
+    server: Arc<dyn LoopbackServer>,
+    /// The component's own. The controller manager's may list everything, and write little.
     pub(crate) client: Arc<dyn Loopback>,
     pub(crate) options: Options,
-    recorder: Recorder,
+    pub(crate) recorder: Recorder,
     term: Term,
     tasks: JoinSet<()>,
 }
@@ -102,8 +114,22 @@ impl ControllerContext {
         Lister::new(&self.client)
     }
 
-    pub(crate) fn spawn(&mut self, controller: impl Controller + 'static) {
-        let (client, recorder) = (self.client.clone(), self.recorder.clone());
+    /// The client of a controller's service account; `None` if the controller is disabled.
+    pub(crate) fn client_of(&self, name: ControllerName) -> Option<Arc<dyn Loopback>> {
+        let client =
+            || self.server.clone().unprivileged_loopback(&name.user(), Component::Controllers.name());
+        self.options.controllers.contains(name).then(client)
+    }
+
+    /// Runs a controller as upstream's of that name, unless that is disabled.
+    pub(crate) fn spawn(&mut self, name: ControllerName, controller: impl Controller + 'static) {
+        if let Some(client) = self.client_of(name) {
+            self.spawn_with(client, controller);
+        }
+    }
+
+    pub(crate) fn spawn_with(&mut self, client: Arc<dyn Loopback>, controller: impl Controller + 'static) {
+        let recorder = self.recorder.with_client(client.clone());
         self.spawn_task(controller::run_limited(
             Arc::new(controller),
             client,
@@ -120,6 +146,7 @@ impl ControllerContext {
 
 /// Runs a component whenever this server is its leader.
 pub struct Manager {
+    server: Arc<dyn LoopbackServer>,
     component: Component,
     client: Arc<dyn Loopback>,
     elector: LeaderElector,
@@ -136,9 +163,10 @@ impl Manager {
         component: Component,
         identity: &str,
     ) -> skiff_status::Result<Manager> {
-        let client = server.loopback(&format!("system:{}", component.name()), component.name());
+        let client = server.clone().unprivileged_loopback(&component.user(), component.name());
         let elector = LeaderElector::new(&client, component.name(), identity)?;
         let options = Options {
+            controllers: EnabledControllers::default(),
             signer: None,
             metrics_client: None,
             hpa: HpaConfig::default(),
@@ -151,7 +179,15 @@ impl Manager {
             rate_limit: RateLimit::default(),
             scheduler: Arc::default(),
         };
-        Ok(Manager { component, client, elector, options })
+        Ok(Manager { server, component, client, elector, options })
+    }
+
+    /// Runs only these controllers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_controllers(mut self, controllers: EnabledControllers) -> Manager {
+        self.options.controllers = controllers;
+        self
     }
 
     /// Signs approved CSRs; without a signer they wait for an external one.
@@ -209,6 +245,11 @@ impl Manager {
     /// # Errors
     /// Its durations do not fit together.
     pub fn with_leader_election(mut self, config: LeaderElectionConfig) -> Result<Manager, InvalidTiming> {
+        // No default role reaches a Lease elsewhere.
+        if config.lease.namespace != ACCOUNT_NAMESPACE {
+            let client = self.server.clone().loopback(&self.component.user(), self.component.name());
+            self.elector = self.elector.with_client(client);
+        }
         self.elector = self.elector.with_config(config)?;
         Ok(self)
     }
@@ -267,6 +308,7 @@ impl Manager {
     fn start(&self, term: Term) -> Result<JoinSet<()>, Error> {
         let (recorder, event_writer) = Recorder::new(self.client.clone(), self.component.name(), "");
         let mut context = ControllerContext {
+            server: self.server.clone(),
             client: self.client.clone(),
             options: self.options.clone(),
             recorder,
@@ -278,7 +320,15 @@ impl Manager {
             Component::Controllers => CONTROLLERS.iter().try_for_each(|start| start(&mut context))?,
             Component::Scheduler => {
                 let (recorder, config) = (context.recorder.clone(), self.options.scheduler.clone());
-                context.spawn_task(skiff_scheduler::run_with_config(self.client.clone(), recorder, config));
+                let (client, pods) = (self.client.clone(), context.lister::<Pod>()?);
+                context.spawn_task(async move {
+                    // Without the former leader's last bindings it would overfill their nodes.
+                    while let Err(error) = pods.wait_until_current().await {
+                        tracing::warn!(%error, "the scheduler's cache is not current; retrying");
+                        tokio::time::sleep(CACHE_RETRY_DELAY).await;
+                    }
+                    skiff_scheduler::run_with_config(client, recorder, config).await;
+                });
             }
         }
         Ok(context.tasks)

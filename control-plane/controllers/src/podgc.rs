@@ -15,7 +15,7 @@ use skiff_kube::meta::DeleteOptions;
 use skiff_kube::{Cached, Error, Lister, ObjectKey, WatchEvent, conditions};
 use tokio::time::Instant;
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::pod::{PodSummary, with_disruption_target};
 
 /// How long a node must be missing before its pods are deleted: it may be about to be created again.
@@ -24,13 +24,17 @@ const QUARANTINE_TIME: Duration = Duration::from_secs(40);
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(PodGcController {
+    let controller = PodGcController {
         pods: context.lister()?,
         nodes: context.lister()?,
         missing_since: Mutex::default(),
         terminated_pod_threshold: context.options.terminated_pod_gc_threshold,
-    });
-    context.spawn(TerminatingPodGcController { pods: context.lister()?, nodes: context.lister()? });
+    };
+    context.spawn(ControllerName::PodGc, controller);
+    context.spawn(
+        ControllerName::PodGc,
+        TerminatingPodGcController { pods: context.lister()?, nodes: context.lister()? },
+    );
     Ok(())
 }
 

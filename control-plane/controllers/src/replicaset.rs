@@ -13,7 +13,7 @@ use skiff_kube::labels::Selector;
 use skiff_kube::ownership::controller_of;
 use skiff_kube::{Error, HasStatus, Lister, ObjectKey, WatchEvent, now_seconds};
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::controller_ref::{ControllerRefManager, Owner, owner_keys};
 use crate::util::pod::{PodSummary, next_available};
 use crate::util::pod_control::{BURST_REPLICAS, PodControl, pod_from_template};
@@ -25,8 +25,14 @@ const MAX_UNTHROTTLED_REPLICAS: usize = 10_000;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let pods: Lister<Pod> = context.lister()?;
-    context.spawn(ReplicaSetController::<ReplicaSet> { sets: context.lister()?, pods: pods.clone() });
-    context.spawn(ReplicaSetController::<ReplicationController> { sets: context.lister()?, pods });
+    context.spawn(
+        ControllerName::ReplicaSet,
+        ReplicaSetController::<ReplicaSet> { sets: context.lister()?, pods: pods.clone() },
+    );
+    context.spawn(
+        ControllerName::ReplicationController,
+        ReplicaSetController::<ReplicationController> { sets: context.lister()?, pods },
+    );
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, Pod};
 use skiff_kube::meta::ListMeta;
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, Request, WatchEvent, escape};
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::volume::pod_claims::PodClaims;
 use crate::volume::volume_phase;
 
@@ -26,10 +26,19 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let claims: Lister<PersistentVolumeClaim> = context.lister()?;
     let volumes: Lister<PersistentVolume> = context.lister()?;
     let pvc = PvcProtection { pods: context.lister()? };
-    context.spawn(ProtectionController { objects: claims.clone(), protection: pvc });
-    context.spawn(ProtectionController { objects: volumes.clone(), protection: PvProtection });
+    context.spawn(
+        ControllerName::PvcProtection,
+        ProtectionController { objects: claims.clone(), protection: pvc },
+    );
+    context.spawn(
+        ControllerName::PvProtection,
+        ProtectionController { objects: volumes.clone(), protection: PvProtection },
+    );
     let vac = VacProtection { claims, volumes };
-    context.spawn(ProtectionController { objects: context.lister()?, protection: vac });
+    context.spawn(
+        ControllerName::VacProtection,
+        ProtectionController { objects: context.lister()?, protection: vac },
+    );
     Ok(())
 }
 
@@ -73,8 +82,8 @@ impl<P: Protection> Controller for ProtectionController<P> {
             return Ok(Some(RESYNC));
         }
         let update = |current: &mut P::Kind| {
-            // If its deletion began only now, it has not been checked for users: its event requeues it.
-            if current.is_deleting() == object.is_deleting() {
+            // A newer version has not been checked for users: its event requeues it.
+            if current.meta().resource_version == object.meta().resource_version {
                 update_finalizer(current, P::FINALIZER);
             }
             Ok(())

@@ -19,9 +19,15 @@ const CONFLICT_RETRIES: usize = 16;
 pub struct ReconcileContext {
     client: Arc<dyn Loopback>,
     recorder: Recorder,
-    /// The newest revision written to each resource.
-    unseen: Mutex<Vec<(Arc<dyn WatchCache>, i64)>>,
-    writes: Mutex<Writes>,
+    unseen: Arc<Mutex<Vec<Unseen>>>,
+    writes: Arc<Mutex<Writes>>,
+}
+
+/// Writes that a cache may not show yet.
+struct Unseen {
+    cache: Arc<dyn WatchCache>,
+    /// Of the newest; `None` if only the datastore can tell.
+    revision: Option<i64>,
 }
 
 /// Options that delete the object with this UID and no other, and its dependents in the background.
@@ -36,11 +42,23 @@ pub fn delete_options(uid: &str) -> DeleteOptions {
 impl ReconcileContext {
     /// A context that has written nothing yet.
     pub fn new(client: Arc<dyn Loopback>, recorder: Recorder) -> ReconcileContext {
-        ReconcileContext { client, recorder, unseen: Mutex::default(), writes: Mutex::default() }
+        ReconcileContext { client, recorder, unseen: Arc::default(), writes: Arc::default() }
+    }
+
+    /// The same reconcile with the client of another controller, whose work it does too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn acting_as(&self, client: &Arc<dyn Loopback>) -> ReconcileContext {
+        ReconcileContext {
+            client: client.clone(),
+            recorder: self.recorder.with_client(client.clone()),
+            unseen: self.unseen.clone(),
+            writes: self.writes.clone(),
+        }
     }
 
     pub(super) fn into_writes(self) -> Writes {
-        self.writes.into_inner()
+        std::mem::take(&mut *self.writes.lock())
     }
 
     /// Reports that the object had `before` dependents, and that this reconcile created more. Those beyond the most that
@@ -82,14 +100,23 @@ impl ReconcileContext {
 
     async fn write_to(&self, cache: &Arc<dyn WatchCache>, request: Request) -> Result<Bytes, Error> {
         self.writes.lock().attempts += 1;
-        let written = self.client.write(request).await?;
+        let written = self.client.write(request).await.inspect_err(|error| {
+            // It may have been stored all the same.
+            if error.code().is_none_or(|code| code >= 500) {
+                self.expect(cache, None);
+            }
+        })?;
         self.writes.lock().revisions.insert(written.revision);
-        let mut unseen = self.unseen.lock();
-        match unseen.iter_mut().find(|(known, _)| Arc::ptr_eq(known, cache)) {
-            Some((_, newest)) => *newest = written.revision.max(*newest),
-            None => unseen.push((cache.clone(), written.revision)),
-        }
+        self.expect(cache, Some(written.revision));
         Ok(written.body)
+    }
+
+    fn expect(&self, cache: &Arc<dyn WatchCache>, revision: Option<i64>) {
+        let mut unseen = self.unseen.lock();
+        match unseen.iter_mut().find(|known| Arc::ptr_eq(&known.cache, cache)) {
+            Some(known) => known.revision = known.revision.zip(revision).map(|(old, new)| old.max(new)),
+            None => unseen.push(Unseen { cache: cache.clone(), revision }),
+        }
     }
 
     /// Reads an object from the datastore, not from the cache.
@@ -184,12 +211,16 @@ impl ReconcileContext {
         }
     }
 
-    /// Waits until the listers show what was written so far.
+    /// Waits until the listers show what was, or may have been, written so far. After an error it can be called again.
     pub async fn wait_for_cache(&self) -> Result<(), Error> {
-        let unseen = std::mem::take(&mut *self.unseen.lock());
-        for (cache, revision) in unseen {
-            cache.wait_for(revision).await?;
+        loop {
+            let Some(Unseen { cache, revision }) = self.unseen.lock().pop() else { return Ok(()) };
+            let shown = match revision {
+                Some(revision) => cache.wait_for(revision).await,
+                None => cache.wait_until_current().await,
+            };
+            // A database that has lost its last commits may never reach that revision.
+            shown.inspect_err(|_| self.expect(&cache, None))?;
         }
-        Ok(())
     }
 }

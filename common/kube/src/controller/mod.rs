@@ -4,6 +4,8 @@
 
 mod context;
 mod metrics;
+#[doc(hidden)]
+pub mod names;
 mod pacing;
 
 use std::collections::BTreeSet;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, FuturesUnordered, SelectAll, StreamExt};
 use skiff_health::{Area, Check};
 use tokio::time::Instant;
@@ -29,7 +32,7 @@ use crate::{Backoff, Error, Lister, Loopback, ObjectKey, WatchEvent};
 const WORKERS: usize = 8;
 /// The delays before a failed reconcile is retried.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(300));
-/// The delay before a controller lists again after a failed watch.
+/// The delay before a controller asks a cache again that has failed it.
 const RELIST_DELAY: Duration = Duration::from_secs(1);
 /// How soon delayed keys are reconciled after the wall clock was set: their delays may come from dates.
 const CLOCK_CHECK: Duration = Duration::from_secs(10);
@@ -43,7 +46,7 @@ pub trait Controller: Send + Sync {
     /// Its name in logs, metrics and events.
     fn name(&self) -> &'static str;
 
-    /// The resources that it watches. All have synced before the first event is handled, and each existing
+    /// The resources that it watches. All are current before the first event is handled, and each existing
     /// object is reported as added.
     fn watches(&self) -> Vec<Watch<'_>>;
 
@@ -117,6 +120,8 @@ impl Runner<'_> {
     async fn list_and_watch(&self) -> Result<std::convert::Infallible, Error> {
         let (name, watches) = (self.controller.name(), self.controller.watches());
         let (mut queue, mut events, mut lists) = (Queue::new(RETRY), SelectAll::new(), Vec::new());
+        // The caches may lack the last writes of the former leader, or of the workers before a relist.
+        try_join_all(watches.iter().map(|watch| watch.cache.wait_until_current())).await?;
         for (index, watch) in watches.iter().enumerate() {
             let (objects, revision) = watch.cache.snapshot().await?;
             events.push(watch.cache.watch(revision).map(move |batch| (index, batch)));
@@ -193,7 +198,15 @@ impl Runner<'_> {
         let context = ReconcileContext::new(self.client.clone(), self.recorder.clone());
         let result = recover(self.controller.reconcile(&context, &key)).await;
         // In place of upstream's expectations: a reconcile on a stale cache would repeat these writes.
-        let visible = context.wait_for_cache().await;
+        let visible = loop {
+            match context.wait_for_cache().await {
+                Err(error) if error.is_transient() => {
+                    tracing::debug!(controller = self.controller.name(), %key, %error, "still waiting for the cache");
+                    tokio::time::sleep(RELIST_DELAY).await;
+                }
+                visible => break visible,
+            }
+        };
         let result = result.and_then(|requeue_after| visible.map(|()| requeue_after));
         metrics::reconciled(self.controller.name(), began.elapsed(), result.is_err());
         (key, result, context.into_writes())

@@ -40,10 +40,22 @@ const MAX_NAME: usize = 230;
 pub struct Recorder {
     sink: mpsc::Sender<Box<Occurrence>>,
     component: Arc<str>,
+    author: Author,
+}
+
+/// The client that writes an event, if it is not the sink's own.
+#[derive(Clone)]
+struct Author(Option<Arc<dyn Client>>);
+
+impl std::fmt::Debug for Author {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Author")
+    }
 }
 
 #[derive(Debug)]
 struct Occurrence {
+    author: Author,
     component: Arc<str>,
     object: ObjectReference,
     kind: &'static str,
@@ -71,12 +83,19 @@ impl Recorder {
                 sink.record(occurrence, || occurrences.is_closed()).await;
             }
         });
-        (Recorder { sink: sender, component: component.into() }, writer)
+        (Recorder { sink: sender, component: component.into(), author: Author(None) }, writer)
     }
 
     /// A recorder for another component, with the same queue.
     pub fn for_component(&self, component: &str) -> Recorder {
-        Recorder { sink: self.sink.clone(), component: component.into() }
+        Recorder { component: component.into(), ..self.clone() }
+    }
+
+    /// A recorder whose events another user writes, with the same queue.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_client(&self, client: Arc<dyn Client>) -> Recorder {
+        Recorder { author: Author(Some(client)), ..self.clone() }
     }
 
     /// Records an event of type Normal.
@@ -93,6 +112,7 @@ impl Recorder {
         message.truncate(message.floor_char_boundary(MAX_MESSAGE));
         let component = self.component.clone();
         let occurrence = Occurrence {
+            author: self.author.clone(),
             component,
             object: object.clone(),
             kind,
@@ -154,9 +174,9 @@ impl EventSink {
     }
 
     async fn write(&self, occurrence: &Occurrence, name: &str, count: i32) -> Result<(), Error> {
-        let Occurrence { component, object, kind, reason, message, time } = occurrence;
+        let Occurrence { author, component, object, kind, reason, message, time } = occurrence;
         let namespace = object.namespace.as_deref().unwrap_or("default");
-        let api = Api::<Event>::namespaced(&self.client, namespace);
+        let api = Api::<Event>::namespaced(author.0.as_ref().unwrap_or(&self.client), namespace);
         if count > 1 {
             match api.patch(name, &Patch::Strategic(json!({"count": count, "lastTimestamp": time}))).await {
                 Err(error) if error.is_not_found() => {}

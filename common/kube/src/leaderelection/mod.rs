@@ -66,6 +66,13 @@ impl LeaderElector {
         Ok(LeaderElector { config, ..self })
     }
 
+    /// Writes the Lease as another user.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_client(self, client: Arc<dyn Loopback>) -> LeaderElector {
+        LeaderElector { client, ..self }
+    }
+
     /// Runs `work` whenever this candidate leads. At `stop` it releases the lease, so that another leads at once.
     pub async fn run<F: Future<Output = ()> + Send>(
         &self,

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use skiff_addons::{Packaged, USER};
+use skiff_addons::Packaged;
 use skiff_kube::leaderelection::LeaderElector;
 use skiff_kube::{Backoff, Error, KubeletClient, LoopbackServer};
 use skiff_local_path::api::PROVISIONER;
@@ -37,6 +37,8 @@ use crate::external::ExternalProvisioner;
 
 /// Its name for `--disable`, and that of its Addon.
 pub const COMPONENT: &str = "local-storage";
+/// As in K3s. Its role is `system:skiff-local-path`.
+const USER: &str = "system:serviceaccount:kube-system:local-path-provisioner-service-account";
 const FIELD_MANAGER: &str = "local-path-provisioner";
 const LEASE: &str = "skiff-local-path";
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(60));
@@ -64,7 +66,7 @@ impl LocalPath {
         kubelets: Arc<dyn KubeletClient>,
         identity: &str,
     ) -> Result<LocalPath, Error> {
-        let client = server.loopback(USER, FIELD_MANAGER);
+        let client = server.unprivileged_loopback(USER, FIELD_MANAGER);
         let elector = LeaderElector::new(&client, LEASE, identity)?;
         let external = ExternalProvisioner::new(&client)?;
         Ok(LocalPath { provisioner: Arc::new(Provisioner::new(client, kubelets)?), elector, external })

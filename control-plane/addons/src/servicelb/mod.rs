@@ -21,8 +21,9 @@ use tokio::sync::watch;
 
 use self::controller::{StatusController, is_concerned, set_ingress};
 use self::ownership::Owner;
-use crate::USER;
 
+/// As in K3s. Its role is `system:skiff-servicelb`.
+const USER: &str = "k3s-cloud-controller-manager";
 /// Also the source of events. It must never change, or a status of its own would count as another controller's.
 const FIELD_MANAGER: &str = "servicelb";
 const LEASE: &str = "skiff-servicelb";
@@ -42,7 +43,7 @@ impl ServiceLb {
     /// # Errors
     /// The server does not serve one of the kinds.
     pub fn new(server: Arc<impl LoopbackServer>, identity: &str) -> Result<ServiceLb, Error> {
-        let client = server.loopback(USER, FIELD_MANAGER);
+        let client = server.unprivileged_loopback(USER, FIELD_MANAGER);
         Ok(ServiceLb {
             controller: Arc::new(StatusController::new(&client)?),
             services: Lister::new(&client)?,

@@ -10,8 +10,9 @@ use super::{AdmissionPlugin, Attributes, ConnectAttributes, MutableAttributes, r
 use crate::error::Result;
 use crate::lister::Listers;
 use crate::request::{RequestContext, Target};
+use crate::resource::Resource;
 
-/// The group of their own configuration, which is exempt so that admins cannot be locked out.
+/// The group of their own configuration.
 pub(super) const GROUP: &str = "admissionregistration.k8s.io";
 
 /// A plugin that users configure through the API; either mutating or validating.
@@ -24,7 +25,12 @@ pub(super) trait Dispatcher: Send + Sync {
         false
     }
 
-    /// Checks an object of [`GROUP`] beyond what its strategy validates.
+    /// Whether it never sees a resource, so that admins cannot be locked out.
+    fn exempts(&self, resource: &Resource) -> bool {
+        resource.group == GROUP
+    }
+
+    /// Checks a new or changed `spec` in [`GROUP`] beyond what its strategy validates.
     async fn check_configuration(
         &self,
         _listers: &dyn Listers,
@@ -57,7 +63,7 @@ impl<T: Dispatcher> AdmissionPlugin for T {
     async fn admit(&self, listers: &dyn Listers, attrs: MutableAttributes<'_>) -> Result<()> {
         let MutableAttributes { writer, target, operation, object, old } = attrs;
         if !self.mutates()
-            || target.resource.group == GROUP
+            || self.exempts(&target.resource)
             || reinvocation::is_second_round() && !self.reinvokes()
         {
             return Ok(());
@@ -68,14 +74,16 @@ impl<T: Dispatcher> AdmissionPlugin for T {
 
     async fn validate(&self, listers: &dyn Listers, attributes: Attributes<'_>) -> Result<()> {
         let Attributes { writer, target, operation, object, old } = attributes;
-        match (target.resource.group == GROUP, object) {
-            (true, Some(object)) => self.check_configuration(listers, writer, target, object).await,
-            (false, _) if !self.mutates() => {
-                let action = Action::Write(operation);
-                self.review(listers, PendingRequest::new(writer, target, action, old), object).await
-            }
-            _ => Ok(()),
+        // Who writes only the status or the metadata is not the author.
+        if let Some(object) = object.filter(|_| target.resource.group == GROUP)
+            && old.is_none_or(|old| old["spec"] != object["spec"])
+        {
+            self.check_configuration(listers, writer, target, object).await?;
         }
+        if self.mutates() || self.exempts(&target.resource) {
+            return Ok(());
+        }
+        self.review(listers, PendingRequest::new(writer, target, Action::Write(operation), old), object).await
     }
 
     async fn admit_connect(&self, listers: &dyn Listers, attrs: ConnectAttributes<'_>) -> Result<()> {

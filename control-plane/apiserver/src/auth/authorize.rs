@@ -194,22 +194,29 @@ impl Authorizer {
         Ok(self.evaluate(authz, version).await)
     }
 
-    /// Whether a request is allowed, as of the last [`Authorizer::refresh`]. CEL cannot yield, so the thread leaves the
+    /// The decision on a request, as of the last [`Authorizer::refresh`]. CEL cannot yield, so the thread leaves the
     /// runtime while a webhook is called. A runtime with one thread has only the cached verdicts.
-    pub(crate) fn allows_cached(&self, authz: &AuthorizerAttributes<'_>) -> bool {
+    pub(crate) fn decide_cached(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
         let mut evaluation = pin!(self.evaluate(authz, ANY_VERSION));
         if let Some(decision) = evaluation.as_mut().now_or_never() {
-            return decision.is_allowed();
+            return decision;
         }
         let runtime = Handle::current();
-        runtime.runtime_flavor() == RuntimeFlavor::MultiThread
-            && tokio::task::block_in_place(|| runtime.block_on(evaluation)).is_allowed()
+        match runtime.runtime_flavor() {
+            RuntimeFlavor::MultiThread => tokio::task::block_in_place(|| runtime.block_on(evaluation)),
+            _ => Decision::Refused(Refusal::default()),
+        }
     }
 
     /// Waits only for webhooks.
     async fn evaluate(&self, authz: &AuthorizerAttributes<'_>, version: &str) -> Decision {
         if authz.user.is_master() {
             return Decision::Allowed(String::new());
+        }
+        if super::in_process::is_requester(authz.user)
+            && let granted @ Decision::Granted(_) = self.rbac(authz)
+        {
+            return granted;
         }
         let (modes, mut refusal) = (self.config.modes(), Refusal::default());
         for mode in modes.iter() {
@@ -253,7 +260,8 @@ impl Authorizer {
         Decision::Refused(refusal)
     }
 
-    fn rbac(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
+    /// The decision of RBAC alone, as of the last [`Authorizer::refresh`].
+    pub(crate) fn rbac(&self, authz: &AuthorizerAttributes<'_>) -> Decision {
         let mut grants = self.index.lock().grants(authz.user, authz.namespace);
         if let Some(found) = grants.iter().position(|grant| grant.rules().any(|rule| rule.allows(authz))) {
             return Decision::Granted(grants.swap_remove(found));
@@ -265,7 +273,7 @@ impl Authorizer {
 
     /// Whether the chain has a webhook, whose rules cannot be listed.
     pub(crate) fn has_webhook(&self) -> bool {
-        self.config.modes().iter().any(Mode::is_webhook)
+        self.config.has_webhook()
     }
 
     /// Authorizes a request.

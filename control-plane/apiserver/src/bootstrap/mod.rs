@@ -10,14 +10,15 @@ mod peer_monitor;
 mod rbac;
 mod service;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use axum::http::Method;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::engine::Change;
 use crate::error::Result;
 use crate::object;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, Target};
 use crate::server::ApiServer;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
@@ -44,7 +45,7 @@ impl ApiServer {
         let flows: Vec<_> = flows.collect();
         stream::iter(flows).buffer_unordered(CONCURRENCY).map_ok(drop).try_collect::<()>().await?;
         self.ensure_service_cidr().await?;
-        self.engine.repair_allocations(&self.target("", "services", "", "")?.resource).await?;
+        self.engine.repair_allocations().await?;
         self.ensure_kubernetes_service().await?;
         self.publish_endpoint().await;
         Ok(())
@@ -58,29 +59,61 @@ impl ApiServer {
         namespace: &str,
         object: Value,
     ) -> Result<bool> {
+        self.ensure_as(&RequestContext::server(), group, plural, namespace, object).await
+    }
+
+    /// The same as another user than the server.
+    pub(crate) async fn ensure_as(
+        &self,
+        ctx: &RequestContext,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        object: Value,
+    ) -> Result<bool> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
         let target = self.target(group, plural, namespace, &name)?;
         match self.engine.get(&target, false).await {
             Err(error) if error.is_not_found() => {}
             found => return found.map(|_| false),
         }
-        match self.engine.create(&RequestContext::server(), &target.resource, namespace, object).await {
+        let create = self.engine.create(ctx, &target.resource, namespace, object).boxed();
+        let collection = Target::new(&target.resource, namespace, "");
+        match self.filter_write(ctx, Method::POST, &collection, create).await {
             Err(error) if error.code() == 409 => Ok(false),
             made => made.map(|_| true),
         }
     }
 
     /// Creates a ConfigMap, or updates its data.
-    pub(crate) async fn ensure_config_map(&self, namespace: &str, map: Value) -> Result<()> {
+    pub(crate) async fn ensure_config_map(
+        &self,
+        ctx: &RequestContext,
+        namespace: &str,
+        map: Value,
+    ) -> Result<()> {
         let (name, data) = (object::text(&map, "metadata.name").to_owned(), map["data"].clone());
-        if self.ensure("", "configmaps", namespace, map).await? {
+        let target = self.target("", "configmaps", namespace, &name)?;
+        if self.ensure_as(ctx, "", "configmaps", namespace, map).await?
+            || self.engine.get(&target, false).await?.value()?["data"] == data
+        {
             return Ok(());
         }
         let change = Change::edit(move |map| {
             map["data"] = data.clone();
             Ok(())
         });
-        let target = self.target("", "configmaps", namespace, &name)?;
-        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
+        self.update_as(ctx, &target, &change).await
+    }
+
+    /// Updates an object, if the context's user may.
+    pub(crate) async fn update_as(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        change: &Change,
+    ) -> Result<()> {
+        let update = self.engine.update(ctx, target, change).boxed();
+        self.filter_write(ctx, Method::PUT, target, update).await.map(drop)
     }
 }

@@ -21,7 +21,7 @@ use crate::storage::{ContinueToken, Stored, key_prefix, prefix_end};
 /// Delay before relisting after a storage error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Page size of the initial list.
-const PAGE_SIZE: usize = 1000;
+pub(super) const PAGE_SIZE: usize = 1000;
 /// Parsing a larger object would hold up the other tasks of a worker.
 pub(super) const LARGE_BYTES: usize = 64 << 10;
 
@@ -45,7 +45,7 @@ pub(super) async fn run(cache: Arc<Cache>) {
     }
 }
 
-fn prefix(cache: &Cache) -> &str {
+pub(super) fn prefix(cache: &Cache) -> &str {
     cache.resource.storage.as_ref().map_or("", |storage| &storage.prefix)
 }
 

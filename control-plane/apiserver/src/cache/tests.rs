@@ -23,7 +23,8 @@ struct Subject {
 fn subject() -> Subject {
     let store = testing::store();
     let storage = Storage::new(store.clone());
-    let webhook_client = Arc::new(WebhookClient::new(&Registry::builtin(), Default::default()).unwrap());
+    let webhook_client =
+        Arc::new(WebhookClient::new(&Registry::builtin(), Default::default(), Default::default()).unwrap());
     Subject { store, caches: Caches::new(storage.clone(), webhook_client, watch::channel(false).1), storage }
 }
 
@@ -76,6 +77,21 @@ async fn a_client_that_lags_behind_loses_nothing() {
     changes(&mut wait, last).await;
     assert!(subject.cache().state.lock().oldest > first, "the cache forgot nothing: the test is too small");
     assert_eq!(changes(&mut slow, last).await, expected);
+}
+
+#[tokio::test]
+async fn a_cache_without_progress_is_current_only_while_its_resource_is_unchanged() {
+    let subject = subject();
+    let (cache, revision) = (subject.cache(), subject.put("a", 0, 1).await);
+    cache.wait_until_current().await.unwrap();
+    assert_eq!(cache.all().len(), 1);
+    subject.caches.0.caches.lock()["/v1/configmaps"].1.abort();
+    subject.storage.put("secrets", "a/a", 0, "{}".into(), 0).await.unwrap();
+    assert!(cache.matches_storage().await.unwrap());
+    subject.storage.delete("configmaps", "a/a", revision).await.unwrap();
+    assert!(!cache.matches_storage().await.unwrap());
+    subject.put("b", 0, 1).await;
+    assert_eq!(cache.wait_until_current().await.unwrap_err().code(), 504);
 }
 
 #[tokio::test]

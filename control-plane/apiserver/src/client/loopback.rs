@@ -26,6 +26,11 @@ impl LoopbackServer for ApiServer {
     fn loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
         Arc::new(Client::new(self, user, field_manager))
     }
+
+    fn unprivileged_loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
+        let user = self.component_user(user);
+        Arc::new(Client { server: self, user, manager: field_manager.to_owned() })
+    }
 }
 
 #[async_trait]
@@ -194,6 +199,10 @@ impl WatchCache for SharedCache {
             Some((batch.map(|batch| batch.changes.iter().map(event).collect()), watcher))
         };
         stream::unfold(self.synced().watch(after), next).boxed()
+    }
+
+    async fn wait_until_current(&self) -> Result<(), Error> {
+        Ok(self.current().wait_until_current().await?)
     }
 
     async fn wait_for(&self, revision: i64) -> Result<(), Error> {

@@ -24,7 +24,7 @@ use crate::ownership::Ownership;
 use crate::resource::Resource;
 use crate::server::ApiServer;
 
-/// Makes requests as a user, without authorization.
+/// Makes requests as a user in `system:masters`.
 #[derive(Clone)]
 pub struct Client {
     server: Arc<ApiServer>,
@@ -41,7 +41,12 @@ impl Client {
     }
 
     fn writer(&self) -> RequestContext {
-        RequestContext { user: self.user.clone(), manager: self.manager.clone(), ..RequestContext::server() }
+        let user = match self.user.is_master() {
+            true => self.user.clone(),
+            // Its ServiceAccount may have been created, or replaced, since.
+            false => self.server.component_user(&self.user.name),
+        };
+        RequestContext { user, manager: self.manager.clone(), ..RequestContext::server() }
     }
 
     /// A resource in its group's preferred version.

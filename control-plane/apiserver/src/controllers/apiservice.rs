@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use skiff_metrics::{counters, register};
 use tokio::time::Instant;
 
-use crate::aggregation::{ApiService, ApiServices, Backend};
+use crate::aggregation::{ApiService, ApiServices, Backend, LocalApi, local_apis};
 use crate::client_config::WebhookClientConfig;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::Result;
@@ -91,7 +91,7 @@ impl ApiServer {
             });
             self.check_availability(&of, &all, &mut known).await;
             self.api_services_loaded.store(true, Ordering::Release);
-            let due = known.values().map(|(due, _)| *due).chain(again).min();
+            let due = known.values().map(|(due, _)| *due).chain(again).chain(self.retired_cas.due()).min();
             tokio::select! {
                 batch = changes.next() => drop(batch?),
                 changed = served.changed() => if changed.is_err() { return Ok(()) },
@@ -105,11 +105,14 @@ impl ApiServer {
     /// Publishes the `extension-apiserver-authentication` ConfigMap.
     async fn publish_authentication_config(&self) -> Result<()> {
         let Some(proxy) = self.proxy.borrow().clone() else { return Ok(()) };
+        let proxy = self.retired_cas.added_to(proxy);
+        let others = self.authenticator.front_proxy_names().iter().filter(|name| **name != proxy.name);
+        let names: Vec<&String> = [&proxy.name].into_iter().chain(others).collect();
         let map = json!({
             "metadata": { "name": AUTHENTICATION_CONFIG_MAP },
             "data": {
                 "client-ca-file": proxy.clients,
-                "requestheader-allowed-names": json!([proxy.name]).to_string(),
+                "requestheader-allowed-names": json!(names).to_string(),
                 "requestheader-client-ca-file": proxy.authorities,
                 "requestheader-extra-headers-prefix": "[\"X-Remote-Extra-\"]",
                 "requestheader-group-headers": "[\"X-Remote-Group\"]",
@@ -117,7 +120,7 @@ impl ApiServer {
                 "requestheader-username-headers": "[\"X-Remote-User\"]",
             },
         });
-        self.ensure_config_map("kube-system", map).await
+        self.ensure_config_map(&RequestContext::server(), "kube-system", map).await
     }
 
     /// Creates an APIService for each locally served group and version, and deletes stale automanaged ones.
@@ -178,6 +181,7 @@ impl ApiServer {
                 // Keep the last discovery document until a new one arrives.
                 (api_service.resources, api_service.document) =
                     (before.resources.clone(), before.document.clone());
+                api_service.aggregated.clone_from(&before.aggregated);
             }
             Some(self.check_api_service(of, stored, api_service, endpoint))
         });
@@ -209,11 +213,12 @@ impl ApiServer {
         endpoint: WebhookClientConfig,
     ) -> (String, ApiService) {
         let path = api_service.path();
-        let discovery =
-            self.webhook_client.get(&self.engine.caches, &endpoint, &path, DISCOVERY_TIMEOUT).await;
+        let discovery = self
+            .webhook_client
+            .discover(&self.engine.caches, &endpoint, &mut api_service, DISCOVERY_TIMEOUT)
+            .await;
         api_service.is_available = discovery.is_ok();
-        if let Ok(discovery) = &discovery {
-            api_service.resources = discovery["resources"].as_array().cloned().unwrap_or_default();
+        if discovery.is_ok() {
             let documents = self
                 .webhook_client
                 .get(&self.engine.caches, &endpoint, "/openapi/v3", DISCOVERY_TIMEOUT)
@@ -294,25 +299,19 @@ fn record_availability(old: &ApiServices, new: &ApiServices) {
 /// The local APIServices, by name.
 fn local_api_services(registry: &crate::resource::Registry) -> HashMap<String, Value> {
     let mut own = HashMap::new();
-    for (index, (group, versions)) in (0_i64..).zip(registry.groups()) {
-        for (rank, version) in (1_i64..).zip(versions.iter().rev()) {
-            let is_custom = registry.of(group, version).any(|resource| resource.custom.is_some());
-            if group == GROUP {
-                continue;
-            }
-            let name = format!("{version}.{group}");
-            let (managed, ahead, rank) = match is_custom {
-                true => ("true", 1_000, 100),
-                false => ("onstart", 18_000 - 100 * index, 15 * rank),
-            };
-            let mut spec =
-                json!({ "version": version, "groupPriorityMinimum": ahead, "versionPriority": rank });
-            if !group.is_empty() {
-                spec["group"] = group.into();
-            }
-            let service = json!({ "metadata": { "name": name, "labels": { AUTOMANAGED_LABEL: managed } }, "spec": spec });
-            own.insert(name, service);
+    for LocalApi { group, version, is_custom, priority: (ahead, rank) } in local_apis(registry) {
+        if group == GROUP {
+            continue;
         }
+        let name = format!("{version}.{group}");
+        let managed = if is_custom { "true" } else { "onstart" };
+        let mut spec = json!({ "version": version, "groupPriorityMinimum": ahead, "versionPriority": rank });
+        if !group.is_empty() {
+            spec["group"] = group.into();
+        }
+        let service =
+            json!({ "metadata": { "name": name, "labels": { AUTOMANAGED_LABEL: managed } }, "spec": spec });
+        own.insert(name, service);
     }
     own
 }

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::Method;
+use futures::FutureExt;
 use tokio::time::Instant;
 
 use crate::engine::{DeleteOptions, ListQuery, Listed, Propagation};
@@ -25,6 +27,8 @@ const MAX_TIME_LOST: Duration = Duration::from_secs(1);
 pub(super) struct Terminating {
     pub(super) target: Target,
     pub(super) uid: String,
+    /// Who deletes it.
+    pub(super) ctx: Arc<RequestContext>,
 }
 
 impl Terminating {
@@ -98,9 +102,8 @@ impl ApiServer {
                 ..DeleteOptions::default()
             };
             let target = Target::new(resource, namespace, name);
-            deletions
-                .attempt(Box::pin(self.engine.delete_any(&RequestContext::server(), &target, &options)))
-                .await;
+            let delete = self.engine.delete_any(&terminating.ctx, &target, &options).boxed();
+            deletions.attempt(self.filter_write(&terminating.ctx, Method::DELETE, &target, delete)).await;
         }
         deletions.result()?;
         self.engine.list(resource, &ListQuery { limit: MAX_LISTED, ..query }).await

@@ -1,7 +1,5 @@
 //! The ServiceCIDR controller: marks a ServiceCIDR Ready, and keeps a deleted one until no ClusterIP needs it.
 //!
-//! The default ServiceCIDR gets no finalizer, since its ranges are allocated from whether or not it exists.
-//!
 //! Upstream: `pkg/controller/servicecidrs`.
 
 use std::net::IpAddr;
@@ -12,17 +10,17 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use skiff_kube::api::networking::v1::ServiceCIDR;
 use skiff_kube::conditions;
+use skiff_kube::controller::names::ControllerName;
 
 use super::RETRY_PAUSE;
 use crate::engine::{Change, ListQuery, Network};
 use crate::error::{Error, Result};
-use crate::request::{RequestContext, Target};
+use crate::request::Target;
 use crate::selector::Selector;
 use crate::server::ApiServer;
 use crate::storage::Stored;
 
 const GROUP: &str = "networking.k8s.io";
-const DEFAULT: &str = "kubernetes";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// The time after a deletion in which an allocation that began before it may still finish.
 const GRACE_SECONDS: i64 = 10;
@@ -40,6 +38,9 @@ fn cidrs(object: &ServiceCIDR) -> impl Iterator<Item = &String> {
 impl ApiServer {
     /// Reconciles ServiceCIDRs until dropped.
     pub(super) async fn reconcile_service_cidrs(&self) {
+        if !self.controllers.contains(ControllerName::ServiceCidr) {
+            return std::future::pending().await;
+        }
         while let Err(error) = self.watch_service_cidrs().await {
             tracing::warn!(%error, "failed to watch ServiceCIDRs; retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -52,7 +53,7 @@ impl ApiServer {
         let mut changes = cache.watch(cache.objects("").await?.1);
         loop {
             let (all, mut requeues) = (cache.all(), false);
-            for stored in all.iter().filter(|stored| stored.name() != DEFAULT || stored.is_deleting()) {
+            for stored in &all {
                 let target = Target::new(&resource, "", stored.name());
                 requeues |= stored.is_deleting();
                 match self.reconcile_service_cidr(target, stored, &all).await {
@@ -118,7 +119,7 @@ impl ApiServer {
 
     async fn patch_service_cidr(&self, target: &Target, stored: &Stored, mut patch: Value) -> Result<()> {
         patch["metadata"]["resourceVersion"] = stored.revision.to_string().into();
-        self.engine.update(&RequestContext::server(), target, &Change::Merge(patch)).await.map(drop)
+        self.update_as(&self.context_of(ControllerName::ServiceCidr), target, &Change::Merge(patch)).await
     }
 
     /// Whether a ClusterIP is in this ServiceCIDR, and in none that stays.

@@ -6,10 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use axum::http::Method;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures::FutureExt;
 use serde::Deserialize;
 use serde_json::Value;
+use skiff_kube::controller::names::ControllerName;
 use tokio::time::MissedTickBehavior;
 
 use crate::auth::Bound;
@@ -17,7 +20,7 @@ use crate::cache::Cache;
 use crate::engine::{Change, DeleteOptions};
 use crate::error::{Error, Result};
 use crate::object;
-use crate::request::{RequestContext, Target};
+use crate::request::Target;
 use crate::server::ApiServer;
 use crate::storage::Stored;
 
@@ -80,6 +83,9 @@ fn keys(secrets: &Cache, namespace: &str) -> Vec<Key> {
 impl ApiServer {
     /// Reconciles token Secrets until dropped.
     pub(crate) async fn run_tokens_controller(&self) {
+        if !self.controllers.contains(ControllerName::ServiceAccountToken) {
+            return;
+        }
         while let Err(error) = self.watch_token_secrets().await {
             tracing::warn!(%error, "failed to watch token Secrets; retrying");
             tokio::time::sleep(RESTART_PAUSE).await;
@@ -153,10 +159,12 @@ impl ApiServer {
             Err(error) if error.is_not_found() => None,
             account => Some(account?.value()?).filter(|account| secret.belongs_to(account)),
         };
+        let ctx = self.context_of(ControllerName::ServiceAccountToken);
         let version = stored.revision.to_string();
         let Some(account) = account else {
             let options = DeleteOptions { uid: secret.metadata.uid, version, ..DeleteOptions::default() };
-            self.engine.delete(&RequestContext::server(), &target, &options).await?;
+            let delete = self.engine.delete(&ctx, &target, &options).boxed();
+            self.filter_write(&ctx, Method::DELETE, &target, delete).await?;
             tracing::info!(namespace, name, "deleted a token Secret whose ServiceAccount does not exist");
             return Ok(());
         };
@@ -183,7 +191,7 @@ impl ApiServer {
         }
         filled["metadata"]["annotations"][ACCOUNT_UID] = account.uid.into();
         // With its resourceVersion: another server may have given it a token meanwhile.
-        self.engine.update(&RequestContext::server(), &target, &Change::Replace(filled)).await.map(drop)
+        self.update_as(&ctx, &target, &Change::Replace(filled)).await
     }
 
     fn account_of(&self, stored: &Stored, secret: &Secret) -> Result<Target> {
@@ -202,6 +210,6 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
+        self.update_as(&self.context_of(ControllerName::ServiceAccountToken), &target, &change).await
     }
 }

@@ -1,11 +1,12 @@
 //! The HTTP filter chain (authentication, tracing, impersonation, audit, flow control, authorization) and the handlers.
 //!
-//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `pacing`, `response`: parsing requests and encoding responses.
+//! * `request_info`, `path`, `options`, `timeout`, `negotiate`, `body`, `encode`, `list_body`, `pacing`, `pretty`, `response`: parsing requests and encoding responses.
 //! * `handlers`, `watch`: the verbs of resources.
 //! * `non_persisted`, `binding`, `eviction`, `token_request`, `reviews`: POSTs whose body is not stored.
 //! * `component_status`: the one resource that is computed on request.
 //! * `connect`: logs, exec, attach, port-forward and the proxies.
 //! * `apiservice_proxy`, `in_process`: aggregated APIs.
+//! * `loopback`, `loopback_filters`: requests from this process.
 //! * `non_resource`, `discovery`, `openapi`, `health`, `metrics`: non-resource URLs.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/endpoints`.
@@ -27,6 +28,7 @@ mod health;
 mod in_process;
 mod list_body;
 mod loopback;
+mod loopback_filters;
 mod metrics;
 mod negotiate;
 mod non_persisted;
@@ -35,6 +37,8 @@ mod openapi;
 mod options;
 mod pacing;
 mod path;
+mod peer_discovery;
+mod pretty;
 mod request_info;
 mod response;
 mod reviews;
@@ -63,7 +67,7 @@ use skiff_apimachinery::limits::Meter;
 use skiff_tracing::Span;
 
 use self::body::read;
-use self::connect::{Route, Session};
+use self::connect::{Route, Session, WatchSocket};
 pub use self::drain::with_body_drain;
 use self::handlers::ResourceRequest;
 use self::metrics::{Counted, RequestLabels};
@@ -89,11 +93,14 @@ const MAX_LOOPBACK_RESPONSE_BYTES: usize = 64 << 20;
 struct RequestState {
     metric_labels: RequestLabels,
     audit_event: Option<AuditEvent>,
+    impersonation_mode: Option<&'static str>,
     flow: Option<Arc<Flow>>,
     /// They are sent with an error too.
     warnings: Vec<String>,
     /// Whether a large response is compressed.
     gzip: bool,
+    /// Whether JSON is indented.
+    pretty: bool,
     /// `None` while tracing is off.
     span: Option<Span>,
 }
@@ -145,7 +152,7 @@ impl ApiServer {
         request
             .extensions_mut()
             .insert(X509Identity { name: user.name.clone(), groups: user.groups.clone() });
-        Ok(self.respond(request).await)
+        Ok(crate::auth::in_process::scope(user, pin!(self.respond(request))).await)
     }
 
     async fn respond(&self, request: Request) -> Response {
@@ -155,9 +162,11 @@ impl ApiServer {
         let mut state = RequestState {
             metric_labels: RequestLabels::path(&parts.method),
             audit_event: None,
+            impersonation_mode: None,
             flow: None,
             warnings: Vec::new(),
             gzip: false,
+            pretty: pretty::is_wanted(&parts),
             span: None,
         };
         let began = Instant::now();
@@ -169,22 +178,41 @@ impl ApiServer {
             crate::admission::annotated(crate::admission::verb::scope(is_patch, answer)).await
         };
         if let Some(audit_event) = &mut state.audit_event {
-            audit_event.annotate(annotations);
+            if let Some(mode) = state.impersonation_mode {
+                audit_event.constrained(mode);
+            }
+            let shows_patches = audit_event.wants_request();
+            audit_event.annotate(
+                annotations
+                    .into_iter()
+                    .filter(|(key, _)| shows_patches || !key.starts_with(crate::admission::PATCH_ANNOTATION)),
+            );
         }
-        let mut answer = answer.unwrap_or_else(|error| error_response(&error, wanted));
+        let failure = state.audit_event.as_ref().and(answer.as_ref().err()).cloned();
+        let mut answer = answer.unwrap_or_else(|error| match error.code() {
+            // As upstream, it is not labelled as a Status: client-go then says that the request may still be running.
+            504 if tracked.is_terminated => {
+                plain(StatusCode::GATEWAY_TIMEOUT, "text/plain; charset=utf-8", error.status().to_string())
+            }
+            _ => error_response(&error, wanted),
+        });
         if let Some(span) = state.span.take() {
             traces::end(span, answer.status(), state.audit_event.as_ref());
         }
         add_warnings(&mut answer, &state.warnings);
+        if let Some(directives) = &self.strict_transport_security {
+            answer.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, directives.clone());
+        }
         if let Some(flow) = &state.flow {
             flow.set_response_headers(answer.headers_mut());
         }
         let answer = match state.audit_event {
             Some(audit_event) => {
-                audit_response(audit_event, state.metric_labels.is_long_running(), answer).await
+                audit_response(audit_event, state.metric_labels.is_long_running(), answer, failure).await
             }
             None => answer,
         };
+        let answer = if state.pretty { pretty::indent(answer) } else { answer };
         let answer = if state.gzip { gzip::compress(answer) } else { answer };
         let mut answer = state.metric_labels.answered(began.elapsed(), tracked, answer);
         if let Some(unread) = unread {
@@ -241,7 +269,10 @@ impl ApiServer {
         );
         let _seat = self.admit(&parts, users.1, &authz, &api_service.version, &parameters, state).await?;
         let body = audit_request_body(body, &mut state.audit_event).await?;
-        self.forward(api_service, endpoint, users.0, parts, body, is_long_running).await
+        if !api_service.is_available {
+            return Err(apiservice_proxy::unavailable(endpoint, "the APIService is unavailable"));
+        }
+        self.forward(endpoint, users.0, parts, body, is_long_running).await
     }
 
     /// Authenticates a request and serves it within its timeout.
@@ -258,19 +289,22 @@ impl ApiServer {
         if let Some(tracer) = self.tracer.get() {
             state.span.insert(traces::start(tracer, &parts, &info, &user)).backdate(began.elapsed());
         }
-        let user = impersonated(&info.authorizer_attributes(&user), &parts.headers, &self.authorizer)
+        let (user, mode) = impersonated(&info.authorizer_attributes(&user), &parts.headers, &self.authorizer)
             .await
             .inspect_err(|_| {
-            // A forbidden impersonation is audited too.
-            let audit = self.audit.as_ref().zip(real);
-            state.audit_event = audit.and_then(|(audit, real)| {
-                audit.begin(&parts, real, &info.authorizer_attributes(real), &info.version)
-            });
-        })?;
+                // A forbidden impersonation is audited too.
+                let audit = self.audit.as_ref().zip(real);
+                state.audit_event = audit.and_then(|(audit, real)| {
+                    audit.begin(&parts, real, &info.authorizer_attributes(real), &info.version)
+                });
+            })?;
+        state.impersonation_mode = mode;
         let timeout = match timeout::is_long_running(&info) {
             true => None,
             false => Some(timeout::parse(Parameters::of(&parts.uri)?.get("timeout"), self.request_timeout)?),
         };
+        // A watch has an event on each line, and what a pod answers is passed on as it is.
+        state.pretty &= timeout.is_some();
         let traced = state.span.as_ref().and_then(Span::context);
         let routed = pin!(self.route(&info, (user, real), parts, body, state));
         let routed = skiff_tracing::scope(traced, routed);
@@ -325,7 +359,12 @@ impl ApiServer {
             return Err(Error::new(503, "ServiceUnavailable", why).retry_after(1));
         }
         let Some(call) = call? else { return self.serve_non_resource(&parts, &info.path, &parameters).await };
+        if !self.runtime_config.serves(&call.target.resource) {
+            let is_watch = call.verb == Verb::Watch;
+            return self.forward_to_peer(&call.target.resource, &user, parts, body, is_watch).boxed().await;
+        }
         state.gzip = matches!(call.verb, Verb::Get | Verb::List) && gzip::is_wanted(&parts);
+        let socket = if call.verb == Verb::Watch { WatchSocket::accept(&mut parts)? } else { None };
         // No handler needs the extensions.
         parts.extensions.clear();
         let _counted = (call.verb != Verb::Watch).then(|| Counted::in_flight(call.verb.writes()));
@@ -336,7 +375,10 @@ impl ApiServer {
         let mut ctx = options::context(user, &parts);
         let response = self.serve(call, ResourceRequest { parts, parameters, body, ctx: &mut ctx }).await;
         state.warnings = ctx.warnings.into_inner();
-        response
+        match socket {
+            Some(socket) => Ok(socket.serve(self, response?)),
+            None => response,
+        }
     }
 }
 
@@ -366,6 +408,7 @@ async fn audit_response(
     mut audit_event: AuditEvent,
     is_long_running: bool,
     mut answer: Response,
+    failure: Option<Error>,
 ) -> Response {
     if let Ok(id) = HeaderValue::from_str(audit_event.id()) {
         answer.headers_mut().insert("audit-id", id);
@@ -386,6 +429,9 @@ async fn audit_response(
         });
     }
     audit_event.answered(code);
+    if let Some(error) = &failure {
+        audit_event.failed(error);
+    }
     if !audit_event.wants_response() {
         return answer;
     }

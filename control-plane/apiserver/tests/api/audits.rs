@@ -36,7 +36,9 @@ impl Kept {
     pub(crate) fn take(&self) -> Vec<Value> {
         let text = std::mem::take(&mut *self.0.lock().unwrap());
         let text = String::from_utf8(text).unwrap();
-        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        let events = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        // The server's controllers write at any time.
+        events.filter(|event| event["user"]["groups"][1] != "system:serviceaccounts:kube-system").collect()
     }
 }
 

@@ -20,20 +20,34 @@ use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, conditions, now, 
 use skiff_kubeapis::certificates::is_in_effect;
 
 pub use self::signer::{Authority, Signer};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 const APPROVED: &str = "Approved";
 const DENIED: &str = "Denied";
 const FAILED: &str = "Failed";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(CertificateController { csrs: context.lister()?, signer: context.options.signer.clone() });
+    // They have one service account.
+    let [approving, signing, cleaning] =
+        [ControllerName::CsrApproving, ControllerName::CsrSigning, ControllerName::CsrCleaner]
+            .map(|name| context.client_of(name));
+    let controller = CertificateController {
+        csrs: context.lister()?,
+        signer: context.options.signer.clone().filter(|_| signing.is_some()),
+        approves: approving.is_some(),
+        cleans: cleaning.is_some(),
+    };
+    if let Some(client) = approving.or(signing).or(cleaning) {
+        context.spawn_with(client, controller);
+    }
     Ok(())
 }
 
 struct CertificateController {
     csrs: Lister<Csr>,
     signer: Option<Arc<dyn Signer>>,
+    approves: bool,
+    cleans: bool,
 }
 
 #[async_trait]
@@ -48,19 +62,28 @@ impl Controller for CertificateController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(csr) = self.csrs.get_decoded(key)? else { return Ok(None) };
-        let left = cleaner::expiration(&csr).map(|expiration| expiration - now_seconds());
+        let left =
+            cleaner::expiration(&csr).filter(|_| self.cleans).map(|expiration| expiration - now_seconds());
         if left.is_some_and(|left| left <= 0) {
             context.delete(&self.csrs, key, &delete_options(csr.uid())).await?;
             return Ok(None);
         }
+        let mut retry = None;
         if is_pending(&csr) {
-            approver::approve(context, &self.csrs, &csr).await?;
+            if self.approves {
+                retry = approver::approve(context, &self.csrs, &csr).await?;
+            }
         } else if !is_finished(&csr)
             && let Some(signer) = &self.signer
         {
             signer::sign(context, &self.csrs, &csr, signer.clone()).await?;
         }
-        Ok(left.and_then(|left| u64::try_from(left).ok()).map(Duration::from_secs))
+        Ok(left
+            .and_then(|left| u64::try_from(left).ok())
+            .map(Duration::from_secs)
+            .into_iter()
+            .chain(retry)
+            .min())
     }
 }
 

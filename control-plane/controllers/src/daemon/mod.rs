@@ -6,7 +6,7 @@ mod backoff;
 mod placement;
 mod state;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use skiff_kube::api::apps::v1::{ControllerRevision, DaemonSet, DaemonSetSpec};
-use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
+use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch, delete_options};
 use skiff_kube::core::{Node, Pod};
 use skiff_kube::labels::Selector;
 use skiff_kube::{Cached, Error, IntOrString, Lister, Object, ObjectKey, WatchEvent, now_seconds};
@@ -26,7 +26,7 @@ use self::placement::{
 };
 use self::state::{DaemonSetState, Plan};
 use crate::history::{CONTROLLER_REVISION_HASH, History, revision_hash};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::controller_ref::{ControllerRefManager, owner_keys};
 use crate::util::count;
 use crate::util::int_or_percent::{Round, scaled};
@@ -37,20 +37,23 @@ use crate::util::pod_control::{PodControl, pod_from_template};
 const BURST_REPLICAS: usize = 250;
 /// Failed creations after which one reconcile still tries other nodes.
 const TOLERATED_FAILURES: usize = 3;
+/// How often one reconcile picks other pods for a rolling update, in place of those that it may not delete.
+const MAX_ROLLING_STEPS: usize = 16;
 /// The annotation in which the API server counts a DaemonSet's templates.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 /// The label with its value at a pod's creation.
 const POD_TEMPLATE_GENERATION: &str = "pod-template-generation";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(DaemonSetController {
+    let controller = DaemonSetController {
         sets: context.lister()?,
         pods: context.lister()?,
         nodes: context.lister()?,
         revisions: context.lister()?,
         failed_pods_backoff: Mutex::default(),
         syncs: AtomicU64::new(0),
-    });
+    };
+    context.spawn(ControllerName::DaemonSet, controller);
     Ok(())
 }
 
@@ -75,6 +78,7 @@ impl Controller for DaemonSetController {
         vec![
             self.sets.watch(WatchEvent::keys),
             self.pods.watch(|event| owner_keys(&self.sets, event)),
+            self.revisions.watch(|event| owner_keys(&self.sets, event)),
             self.nodes.watch(|event| match (&event.old, &event.new) {
                 (Some(old), Some(new)) if should_ignore_node_update(old, new) => Vec::new(),
                 _ => self.sets.all().iter().map(Cached::key).collect(),
@@ -87,7 +91,8 @@ impl Controller for DaemonSetController {
         let set = cached.decode()?;
         let Some(spec) = &set.spec else { return Ok(None) };
         let manager = ControllerRefManager::new(context, &self.sets, &set, Selector::new(&spec.selector)?)?;
-        let history = History::sync(context, &self.revisions, &manager, &cached, &set).await?;
+        let mut history = History::sync(context, &self.revisions, &manager, &cached, &set).await?;
+        let duplicates = history.take_duplicates();
         let hash = revision_hash(&history.update);
 
         let mut pod = pod_from_template(&spec.template, &set);
@@ -109,18 +114,18 @@ impl Controller for DaemonSetController {
             pods: by_node(&pods),
             min_ready_seconds,
             now: now_seconds(),
-            hash,
+            hashes: duplicates.iter().map(revision_hash).chain([hash]).collect(),
             generation,
         };
 
-        let (plan, backoff) = self.plan(&set, spec, &state);
-        let synced = self.sync_nodes(context, &set, &pod, plan).await;
+        let synced = self.manage(context, &set, spec, &pod, &state).await;
         context.update_status(&self.sets, &set, state.status(&set, history.collision_count)).await?;
-        synced?;
+        let merged = self.merge_revisions(context, &duplicates, hash, &pods).await;
         let is_live = |revision: &ControllerRevision| {
             pods.iter().any(|pod| pod.cached.label(CONTROLLER_REVISION_HASH) == Some(revision_hash(revision)))
         };
         history.truncate(context, &self.revisions, spec.revision_history_limit, is_live).await?;
+        let backoff = merged.and(synced)?;
         Ok(next_available(&pods, min_ready_seconds, state.now).into_iter().chain(backoff).min())
     }
 }
@@ -134,13 +139,50 @@ impl DaemonSetController {
         Ok(nodes.iter().map(|node| (node.clone(), constraints.placement(node))).collect())
     }
 
-    /// What to do next, and when a back-off ends. A rolling update advances only while nothing else is to be done.
-    fn plan<'a>(
+    /// Gives the pods of duplicate revisions the newest one's hash, and deletes a duplicate once no pod names it.
+    /// Upstream: `dedupCurHistories`.
+    async fn merge_revisions(
         &self,
+        context: &ReconcileContext,
+        duplicates: &[ControllerRevision],
+        hash: &str,
+        pods: &[PodSummary],
+    ) -> Result<(), Error> {
+        let relabel = |pod: &mut Pod| {
+            pod.metadata
+                .labels
+                .get_or_insert_default()
+                .insert(CONTROLLER_REVISION_HASH.to_owned(), hash.to_owned());
+            Ok(())
+        };
+        let mut result = Ok(());
+        for duplicate in duplicates {
+            let old = revision_hash(duplicate);
+            let names_it =
+                |pod: &&PodSummary| old != hash && pod.cached.label(CONTROLLER_REVISION_HASH) == Some(old);
+            let pods: Vec<&PodSummary> = pods.iter().filter(names_it).take(BURST_REPLICAS).collect();
+            if pods.is_empty() {
+                let options = delete_options(duplicate.uid());
+                result = result.and(context.delete(&self.revisions, &duplicate.key(), &options).await);
+            }
+            for pod in pods {
+                let relabeled = async { context.modify(&self.pods, &pod.cached.decode()?, relabel).await };
+                result = result.and(relabeled.await.map(drop));
+            }
+        }
+        result
+    }
+
+    /// Creates and deletes pods, and returns when a back-off ends. A rolling update advances only while nothing else
+    /// can be done.
+    async fn manage(
+        &self,
+        context: &ReconcileContext,
         set: &DaemonSet,
         spec: &DaemonSetSpec,
-        state: &'a DaemonSetState<'_>,
-    ) -> (Plan<'a>, Option<Duration>) {
+        pod: &Pod,
+        state: &DaemonSetState<'_>,
+    ) -> ReconcileResult {
         let strategy = spec.update_strategy.clone().unwrap_or_default();
         let is_rolling = strategy.type_.as_deref() != Some("OnDelete");
         let update = strategy.rolling_update.filter(|_| is_rolling).unwrap_or_default();
@@ -148,16 +190,29 @@ impl DaemonSetController {
         let resolve = |value: Option<IntOrString>| {
             value.and_then(|value| scaled(&value, desired.into(), Round::Up)).unwrap_or(0)
         };
-        let max_surge = resolve(update.max_surge);
+        let (max_surge, max_unavailable) =
+            (resolve(update.max_surge), resolve(update.max_unavailable).max(1));
         let mut plan = state.manage(max_surge > 0);
         let backoff = self.delay_failed_pods(set, &mut plan, state.now);
-        if plan.is_empty() && is_rolling {
-            plan = match max_surge {
-                0 => state.rolling_update(resolve(update.max_unavailable).max(1)),
+        let (planned, mut refused) = (plan.create.len() + plan.delete.len(), HashSet::new());
+        let mut result = self.sync_nodes(context, set, pod, plan, &mut refused).await;
+        if !is_rolling || planned > refused.len() {
+            return result.map(|()| backoff);
+        }
+        let mut tried = refused.clone();
+        for _ in 0..MAX_ROLLING_STEPS {
+            let mut plan = match max_surge {
+                0 => state.rolling_update(max_unavailable, &refused),
                 _ => state.surge(max_surge),
             };
+            plan.delete.retain(|&pod| tried.insert(pod.uid()));
+            let known = refused.len();
+            result = result.and(self.sync_nodes(context, set, pod, plan, &mut refused).await);
+            if max_surge > 0 || refused.len() == known || tried.len() >= BURST_REPLICAS {
+                break;
+            }
         }
-        (plan, backoff)
+        result.map(|()| backoff)
     }
 
     /// A pod that keeps failing on a node is replaced less and less often. Takes the terminal pods that are in
@@ -174,12 +229,13 @@ impl DaemonSetController {
     }
 
     /// Carries out a plan; `pod` is a new pod that is not tied to a node yet.
-    async fn sync_nodes(
+    async fn sync_nodes<'a>(
         &self,
         context: &ReconcileContext,
         set: &DaemonSet,
         pod: &Pod,
-        mut plan: Plan<'_>,
+        mut plan: Plan<'a>,
+        refused: &mut HashSet<&'a str>,
     ) -> Result<(), Error> {
         plan.delete.truncate(BURST_REPLICAS);
         // In a fixed order, nodes whose pods are refused would always come before the same others.
@@ -209,7 +265,7 @@ impl DaemonSetController {
             pod
         };
         let created = control.create(plan.create.len(), &pod_for_node).await;
-        created.and(control.delete(&plan.delete).await)
+        created.and(control.delete_noting(&plan.delete, refused).await)
     }
 }
 

@@ -27,15 +27,16 @@ use self::replica_sets::{ReplicaSets, is_scaling_event};
 use self::rolling::Strategy;
 use self::sync::Rollout;
 use self::template::StoredTemplate;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::controller_ref::{ControllerRefManager, controller_keys, owner_keys};
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(DeploymentController {
+    let controller = DeploymentController {
         deployments: context.lister()?,
         sets: context.lister()?,
         pods: context.lister()?,
-    });
+    };
+    context.spawn(ControllerName::Deployment, controller);
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use skiff_kube::{
 
 use self::scale::ExpectedScaleError;
 use self::stale_condition::StaleConditionController;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::allowance::check_selector;
 use crate::util::count;
 use crate::util::int_or_percent::{Round, scaled};
@@ -33,15 +33,16 @@ const DELETION_TIMEOUT_SECONDS: i64 = 120;
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(DisruptionController {
+    let controller = DisruptionController {
         budgets: context.lister()?,
         pods: context.lister()?,
         replica_sets: context.lister()?,
         deployments: context.lister()?,
         stateful_sets: context.lister()?,
         replication_controllers: context.lister()?,
-    });
-    context.spawn(StaleConditionController { pods: context.lister()? });
+    };
+    context.spawn(ControllerName::Disruption, controller);
+    context.spawn(ControllerName::Disruption, StaleConditionController { pods: context.lister()? });
     Ok(())
 }
 
@@ -135,7 +136,7 @@ fn status(
         since.0.as_second() + DELETION_TIMEOUT_SECONDS > now && undeleted.contains(name.as_str())
     });
     let is_healthy =
-        |pod: &&PodSummary| pod.is_ready() && pod.is_active() && !disrupted.contains_key(pod.name());
+        |pod: &&PodSummary| pod.is_ready() && !pod.is_deleting() && !disrupted.contains_key(pod.name());
     let healthy = count(pods.iter().filter(is_healthy).count());
     let allowed = if expected > 0 { healthy.saturating_sub(desired_healthy).max(0) } else { 0 };
     // The four counts are stored even where they are zero.

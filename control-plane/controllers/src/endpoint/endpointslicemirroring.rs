@@ -9,6 +9,7 @@ use skiff_kube::core::{self, EndpointAddress, EndpointSubset, Endpoints, Service
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent};
 
 use super::endpointslice::ManagedSlices;
+use super::repack::{Subset, repack};
 use super::{address_of_family, items, limits, selected_labels};
 use crate::util::allowance::Allowance;
 
@@ -41,23 +42,27 @@ impl MirroringController {
         Ok(Some(endpoints.decode()?).filter(|endpoints| endpoints.annotation(ANNOTATION_LEADER).is_none()))
     }
 
-    /// One slice for each subset and IP family.
+    /// The slices of each IP family and repacked subset.
     fn desired_slices(&self, source: &Endpoints) -> Result<Vec<EndpointSlice>, Error> {
         let mut metadata = self.slices.metadata(source, source.metadata.labels.clone().unwrap_or_default());
         let mut annotations = source.metadata.annotations.clone().unwrap_or_default();
         annotations.retain(|name, _| !UNMIRRORED_ANNOTATIONS.contains(&name.as_str()));
         metadata.annotations = (!annotations.is_empty()).then_some(annotations);
         let mut slices = Vec::new();
-        for subset in items(&source.subsets) {
-            for family in ["IPv4", "IPv6"] {
-                let endpoints = mirror_addresses(subset, family);
-                if !endpoints.is_empty() {
+        for family in ["IPv4", "IPv6"] {
+            let subsets = items(&source.subsets).iter().map(|subset| Subset {
+                ports: items(&subset.ports).iter().map(mirror_port).collect(),
+                endpoints: mirror_addresses(subset, family),
+            });
+            let subsets: Vec<_> = subsets.filter(|subset| !subset.endpoints.is_empty()).collect();
+            for Subset { ports, endpoints } in repack(&subsets)? {
+                for endpoints in endpoints.chunks(MAX_ENDPOINTS_PER_SUBSET) {
                     limits::check_slices(slices.len() + 1, &metadata)?;
                     slices.push(EndpointSlice {
                         metadata: metadata.clone(),
                         address_type: family.to_owned(),
-                        endpoints: Some(endpoints),
-                        ports: Some(items(&subset.ports).iter().map(mirror_port).collect()),
+                        endpoints: Some(endpoints.to_vec()),
+                        ports: Some(ports.clone()),
                     });
                 }
             }
@@ -131,6 +136,7 @@ impl Controller for MirroringController {
             };
             let update = |slice: &mut EndpointSlice| {
                 slice.endpoints.clone_from(&desired.endpoints);
+                slice.metadata.owner_references.clone_from(&desired.metadata.owner_references);
                 slice.metadata.labels.clone_from(&desired.metadata.labels);
                 slice.metadata.annotations.clone_from(&desired.metadata.annotations);
                 Ok(())

@@ -9,6 +9,7 @@ const MAX_SLICES: usize = 1000;
 /// In all slices together.
 const MAX_PORTS: usize = 50_000;
 const MAX_METADATA_BYTES: usize = 2 << 20;
+const MAX_MIRRORED_BYTES: usize = 16 << 20;
 
 fn check(count: usize, limit: usize, what: &str) -> Result<(), Error> {
     match count > limit {
@@ -21,6 +22,10 @@ fn check(count: usize, limit: usize, what: &str) -> Result<(), Error> {
 
 pub(super) fn check_ports(ports: usize) -> Result<(), Error> {
     check(ports, MAX_PORTS, "ports in all")
+}
+
+pub(super) fn check_mirrored(bytes: usize) -> Result<(), Error> {
+    check(bytes, MAX_MIRRORED_BYTES, "bytes of mirrored endpoints in all")
 }
 
 pub(super) fn check_slices(slices: usize, metadata: &ObjectMeta) -> Result<(), Error> {

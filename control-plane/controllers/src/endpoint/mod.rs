@@ -9,10 +9,12 @@ mod endpointslice;
 mod endpointslicemirroring;
 mod limits;
 mod node_dns;
+mod repack;
 mod topology;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -20,12 +22,12 @@ use skiff_kube::api::discovery::v1::EndpointSlice;
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::{Endpoints, Node, Pod, Service};
 use skiff_kube::labels::Selector;
-use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent};
+use skiff_kube::{Cached, Error, Lister, Loopback, Object, ObjectKey, WatchEvent};
 
 use self::backends::Backend;
 use self::endpointslice::ManagedSlices;
 use self::endpointslicemirroring::MirroringController;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::allowance::check_selector;
 
 const LABEL_HEADLESS: &str = "service.kubernetes.io/headless";
@@ -35,7 +37,11 @@ type Labels = BTreeMap<String, String>;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let slices: Lister<EndpointSlice> = context.lister()?;
-    context.spawn(EndpointSliceController {
+    let slices_client = context.client_of(ControllerName::EndpointSlice);
+    let endpoints_client = context.client_of(ControllerName::Endpoints);
+    let controller = EndpointSliceController {
+        writes_slices: slices_client.is_some(),
+        endpoints_client: endpoints_client.clone(),
         services: context.lister()?,
         pods: context.lister()?,
         slices: ManagedSlices { lister: slices.clone(), managed_by: endpointslice::MANAGED_BY },
@@ -43,16 +49,23 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         nodes: context.lister()?,
         selectors: Mutex::default(),
         topology_aware: Mutex::default(),
-    });
-    context.spawn(MirroringController {
+    };
+    if let Some(client) = slices_client.or(endpoints_client) {
+        context.spawn_with(client, controller);
+    }
+    let mirroring = MirroringController {
         services: context.lister()?,
         endpoints: context.lister()?,
         slices: ManagedSlices { lister: slices, managed_by: endpointslicemirroring::MANAGED_BY },
-    });
+    };
+    context.spawn(ControllerName::EndpointSliceMirroring, mirroring);
     Ok(())
 }
 
 struct EndpointSliceController {
+    writes_slices: bool,
+    /// Of upstream's endpoints controller; `None` if that is disabled.
+    endpoints_client: Option<Arc<dyn Loopback>>,
     services: Lister<Service>,
     pods: Lister<Pod>,
     slices: ManagedSlices,
@@ -197,7 +210,7 @@ impl EndpointSliceController {
             .inspect_err(report)?
             .into_iter()
             .partition(|backend| publishes_not_ready(service) || self.has_node(backend));
-        if topology::is_enabled(service) {
+        if self.writes_slices && topology::is_enabled(service) {
             let nodes: Vec<_> = self.nodes.all().iter().filter_map(topology::capacity).collect();
             context.report_scan(nodes.len());
             let hinted = topology::assign(&mut backends, &nodes, |node| self.zone(node));
@@ -208,16 +221,18 @@ impl EndpointSliceController {
         let mut backends = self.with_dns_nodes(service, family, backends);
         context.report_scan(pods.len().max(backends.len()));
         let zones = |node: &str| self.zone(node);
-        let result = endpointslice::reconcile(context, &self.slices, service, family, &backends, &zones)
-            .await
-            .inspect_err(report);
-        if !is_primary {
-            return result;
+        let mut result = Ok(());
+        if self.writes_slices {
+            result = endpointslice::reconcile(context, &self.slices, service, family, &backends, &zones)
+                .await
+                .inspect_err(report);
         }
+        let Some(client) = self.endpoints_client.as_ref().filter(|_| is_primary) else { return result };
         // Endpoints do not depend on nodes.
         backends.append(&mut without_node);
         backends.sort_by(|one, other| one.address.cmp(&other.address));
-        result.and(endpoints::reconcile(context, &self.endpoints, service, &backends).await)
+        result
+            .and(endpoints::reconcile(&context.acting_as(client), &self.endpoints, service, &backends).await)
     }
 
     fn zone(&self, node: &str) -> Option<String> {
@@ -248,7 +263,10 @@ impl Controller for EndpointSliceController {
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(service) = self.services.get_decoded(key)? else {
             // The garbage collector deletes its EndpointSlices.
-            return endpoints::delete_managed(context, &self.endpoints, key).await.map(|()| None);
+            let Some(client) = &self.endpoints_client else { return Ok(None) };
+            return endpoints::delete_managed(&context.acting_as(client), &self.endpoints, key)
+                .await
+                .map(|()| None);
         };
         self.nodes.wait_for_sync().await?;
         let Some(labels) = selected_labels(&service) else { return Ok(None) };
@@ -263,7 +281,7 @@ impl Controller for EndpointSliceController {
         let families = families.unwrap_or_else(|| vec!["IPv4".to_owned()]);
         let mut result = Ok(());
         for slice in self.slices.of_service(key)? {
-            if !families.contains(&slice.address_type) {
+            if self.writes_slices && !families.contains(&slice.address_type) {
                 result = result.and(self.slices.delete(context, &slice).await);
             }
         }

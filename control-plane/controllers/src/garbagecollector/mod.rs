@@ -6,6 +6,7 @@
 //!
 //! Upstream: `pkg/controller/garbagecollector`.
 
+mod absent;
 mod discovery;
 mod monitor;
 
@@ -18,7 +19,9 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use skiff_kube::core::ObjectReference;
 use skiff_kube::dynamic::ApiResource;
+use skiff_kube::events::Recorder;
 use skiff_kube::meta::{DeleteOptions, OwnerReference, Preconditions};
 use skiff_kube::metadata::{Metadata, MetadataEvent, PartialObjectMetadata};
 use skiff_kube::recovery::recover;
@@ -27,9 +30,10 @@ use skiff_kube::{Backoff, Error, Loopback, ObjectKey, Patch};
 use skiff_kubeapis::ownership::{self, FOREGROUND, Graph, ORPHAN, Propagation};
 use tokio::time::Instant;
 
+use self::absent::{Absence, AbsentOwners};
 use self::discovery::{Discovery, deletable_resources};
 use self::monitor::Monitors;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 /// Objects that are processed at a time.
 const WORKERS: usize = 16;
@@ -45,16 +49,29 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 type Node = ownership::Node<Arc<ApiResource>>;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    let discovery = Discovery::new(&context.client)?;
-    context.spawn(discovery.clone());
-    context.spawn_task(run(context.client.clone(), discovery));
+    let Some(client) = context.client_of(ControllerName::GarbageCollector) else { return Ok(()) };
+    let discovery = Discovery::new(&client)?;
+    context.spawn_with(client.clone(), discovery.clone());
+    let recorder = context.recorder.with_client(client.clone()).for_component("garbage-collector-controller");
+    context.spawn_task(run(client, recorder, discovery));
     Ok(())
 }
 
-async fn run(client: Arc<dyn Loopback>, discovery: Discovery) {
+async fn run(client: Arc<dyn Loopback>, recorder: Recorder, discovery: Discovery) {
+    let (graph, absent) = (Mutex::default(), Mutex::default());
     let (mut monitors, started) = (Monitors::new(client.clone()), Instant::now());
     loop {
-        match recover(list_and_watch(&*client, &discovery, &mut monitors, started)).await {
+        match recover(list_and_watch(
+            &*client,
+            &recorder,
+            &graph,
+            &absent,
+            &discovery,
+            &mut monitors,
+            started,
+        ))
+        .await
+        {
             Ok(()) => tracing::debug!("served resources changed; resyncing the garbage collector"),
             Err(error) => {
                 tracing::warn!(%error, "garbage collector watch failed; relisting");
@@ -67,23 +84,35 @@ async fn run(client: Arc<dyn Loopback>, discovery: Discovery) {
 /// Collects garbage until the served resources change.
 async fn list_and_watch(
     client: &dyn Loopback,
+    recorder: &Recorder,
+    current: &Mutex<Graph<Arc<ApiResource>>>,
+    absent: &Mutex<AbsentOwners>,
     discovery: &Discovery,
     monitors: &mut Monitors,
     started: Instant,
 ) -> Result<(), Error> {
     let (mut watch, mut graph) = (client.watch_metadata(), Graph::default());
+    let mut owners = std::mem::take(&mut *current.lock()).into_owners();
+    // The objects of a resource that is not listed may still exist.
+    owners.retain(|(_, owner)| client.resource(&owner.resource.group, &owner.resource.plural).is_some());
     while let Some(page) = watch.next_page().await? {
         page.into_iter().for_each(|event| drop(graph.apply(event)));
     }
     let aggregated = &discovery.resources().await?;
     monitors.sync(aggregated);
     monitors.replay(|event| drop(apply_aggregated(&mut graph, event)));
+    for (uid, owner) in owners.into_iter().filter(|(uid, _)| graph.get(uid).is_none()) {
+        absent.lock().insert(uid, owner, Absence::Unlisted);
+    }
     let mut queue = Queue::new(RETRY);
     graph.pending().into_iter().for_each(|uid| queue.add(uid));
+    *current.lock() = graph;
     let mut rediscovered = pin!(discovery.changed(aggregated));
     let collector = &GarbageCollector {
         client,
-        graph: Mutex::new(graph),
+        recorder,
+        graph: current,
+        absent,
         discovery,
         aggregated,
         monitors_synced: monitors.have_synced().into(),
@@ -100,8 +129,7 @@ async fn list_and_watch(
         tokio::select! {
             changes = watch.next_changes() => {
                 let Some(changes) = changes? else { return Ok(()) };
-                let mut graph = collector.graph.lock();
-                changes.into_iter().flat_map(|event| graph.apply(event)).for_each(|uid| queue.add(uid));
+                changes.into_iter().flat_map(|event| collector.apply(event)).for_each(|uid| queue.add(uid));
             }
             update = monitors.next_update() => match update {
                 Some(event) => {
@@ -124,7 +152,9 @@ async fn list_and_watch(
 
 struct GarbageCollector<'a> {
     client: &'a dyn Loopback,
-    graph: Mutex<Graph<Arc<ApiResource>>>,
+    recorder: &'a Recorder,
+    graph: &'a Mutex<Graph<Arc<ApiResource>>>,
+    absent: &'a Mutex<AbsentOwners>,
     discovery: &'a Discovery,
     /// The resources of aggregated APIs, in all their versions.
     aggregated: &'a [Arc<ApiResource>],
@@ -166,6 +196,17 @@ fn apply_aggregated(graph: &mut Graph<Arc<ApiResource>>, event: MetadataEvent) -
 }
 
 impl GarbageCollector<'_> {
+    /// Applies an event of the datastore; returns the objects to process.
+    fn apply(&self, event: MetadataEvent) -> Vec<ownership::Uid> {
+        let mut graph = self.graph.lock();
+        if event.metadata.is_none()
+            && let Some((uid, owner)) = graph.owner_at(&event.key)
+        {
+            self.absent.lock().insert(uid.clone(), owner.clone(), Absence::Deleted);
+        }
+        graph.apply(event)
+    }
+
     fn has_synced(&self) -> bool {
         self.started.elapsed() >= SYNC_TIMEOUT
             || self.monitors_synced.load(Ordering::Relaxed) && self.discovery.is_complete(self.aggregated)
@@ -227,7 +268,7 @@ impl GarbageCollector<'_> {
     async fn attempt_to_delete(&self, node: &Node, live: &Metadata) -> Result<(), Error> {
         let (mut has_solid_owner, mut has_waiting_owner, mut obsolete) = (false, false, HashSet::new());
         for owner in live.owners() {
-            match self.classify(owner, node).await? {
+            match self.classify(owner, node, &live.uid).await? {
                 OwnerState::Solid => has_solid_owner = true,
                 state => {
                     has_waiting_owner |= state == OwnerState::WaitingForDependents;
@@ -267,14 +308,37 @@ impl GarbageCollector<'_> {
         }
     }
 
-    async fn classify(&self, owner: &OwnerReference, dependent: &Node) -> Result<OwnerState, Error> {
-        let known = self.graph.lock().get(&owner.uid).cloned();
-        // An owner is cluster-scoped, or in its dependent's namespace.
-        Ok(match known.filter(|known| known.namespace.is_empty() || known.namespace == dependent.namespace) {
+    async fn classify(
+        &self,
+        owner: &OwnerReference,
+        dependent: &Node,
+        uid: &str,
+    ) -> Result<OwnerState, Error> {
+        let mut known = self.graph.lock().get(&owner.uid).cloned();
+        if known.take_if(|known| !known.can_own(dependent)).is_some() {
+            self.report_invalid_namespace(owner, dependent, uid);
+        }
+        Ok(match known {
             Some(known) if known.waits == Some(Propagation::Foreground) => OwnerState::WaitingForDependents,
             None if self.is_dangling(owner, dependent).await? => OwnerState::Dangling,
             _ => OwnerState::Solid,
         })
+    }
+
+    fn report_invalid_namespace(&self, owner: &OwnerReference, dependent: &Node, uid: &str) {
+        let namespace = &*dependent.namespace;
+        let reference = ObjectReference {
+            api_version: Some(dependent.resource.api_version()),
+            kind: Some(dependent.resource.kind.clone()),
+            namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
+            name: Some(dependent.name.to_string()),
+            uid: Some(uid.to_owned()),
+            ..ObjectReference::default()
+        };
+        let OwnerReference { api_version, kind, name, uid, .. } = owner;
+        let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
+        let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
+        self.recorder.warning(&reference, "OwnerRefInvalidNamespace", message);
     }
 
     /// Whether an owner that is not in the graph, which may lag, is absent from its API too.
@@ -284,6 +348,16 @@ impl GarbageCollector<'_> {
             .iter()
             .find(|resource| resource.kind == owner.kind && resource.api_version() == owner.api_version);
         let local = self.client.resource_for_kind(&owner.api_version, &owner.kind);
+        let absence = self.absent.lock().get(owner, dependent);
+        let has_lost_its_kind = || {
+            let (group, _) = owner.api_version.split_once('/').unwrap_or_default();
+            aggregated.is_none() && self.client.resource_for_group_kind(group, &owner.kind).is_none()
+        };
+        match absence {
+            Some(Absence::Deleted) if local.is_some() => return Ok(true),
+            Some(_) if has_lost_its_kind() => return Ok(true),
+            _ => {}
+        }
         let Some(resource) = local.as_ref().or(aggregated.map(Arc::as_ref)) else {
             tracing::debug!(kind = owner.kind, "the owner's kind is not served; its dependent is kept");
             return Ok(false);

@@ -12,12 +12,12 @@ mod pod;
 mod pod_failure_policy;
 mod success_policy;
 mod tracking;
+mod ttl;
 
 use async_trait::async_trait;
 use skiff_kube::api::batch::v1::{Job, JobSpec, JobStatus};
 use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watch};
 use skiff_kube::core::Pod;
-use skiff_kube::meta::{DeleteOptions, Preconditions};
 use skiff_kube::{Error, Lister, Object, ObjectKey, WatchEvent, conditions, now, now_seconds, time};
 
 use self::backoff::{BackoffStore, IndexBackoff};
@@ -25,9 +25,11 @@ use self::orphan::OrphanPodController;
 use self::outcome::Outcome;
 use self::pod::JobPod;
 use self::tracking::{PodCounts, TRACKING_FINALIZER};
-use crate::manager::ControllerContext;
+use self::ttl::TtlAfterFinishedController;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::controller_ref::{ControllerRefManager, owner_keys, selector_of};
 use crate::util::pod::PodSummary;
+use crate::util::pod_control::is_refusal;
 use crate::util::requeue::requeue_within;
 use crate::util::{count, nonzero};
 
@@ -38,12 +40,12 @@ pub(crate) const FAILED: &str = "Failed";
 const SUSPENDED: &str = "Suspended";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(OrphanPodController { jobs: context.lister()?, pods: context.lister()? });
-    context.spawn(JobController {
-        jobs: context.lister()?,
-        pods: context.lister()?,
-        backoffs: BackoffStore::default(),
-    });
+    context
+        .spawn(ControllerName::Job, OrphanPodController { jobs: context.lister()?, pods: context.lister()? });
+    let controller =
+        JobController { jobs: context.lister()?, pods: context.lister()?, backoffs: BackoffStore::default() };
+    context.spawn(ControllerName::Job, controller);
+    context.spawn(ControllerName::TtlAfterFinished, TtlAfterFinishedController { jobs: context.lister()? });
     Ok(())
 }
 
@@ -133,6 +135,8 @@ impl<'a> JobState<'a> {
         };
         if let Some(outcome) = outcome {
             outcome.set_conditions(&mut status, self.is_drained());
+        } else if self.job.is_deleting() {
+            // It is neither suspended nor resumed any more.
         } else if self.is_suspended() {
             conditions::set(&mut status.conditions, SUSPENDED, "True", "JobSuspended", "Job suspended");
             status.start_time = None;
@@ -156,7 +160,7 @@ impl Controller for JobController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let job = self.jobs.get_decoded(key)?;
-        let is_running = job.as_ref().is_some_and(|job| !job.is_deleting() && !is_finished(job));
+        let is_running = job.as_ref().is_some_and(|job| !is_finished(job));
         if !is_running {
             self.backoffs.forget(key);
         }
@@ -164,19 +168,18 @@ impl Controller for JobController {
         let Some(spec) = &job.spec else { return Ok(None) };
         let status = job.status.clone().unwrap_or_default();
         if !is_running {
-            let untracked = self.untrack_all(context, &job, spec).await;
-            return requeue_within(
-                key,
-                untracked,
-                self.delete_after_ttl(context, &job, spec, &status).await?,
-            );
+            return self.untrack_all(context, &job, spec).await.map(|()| None);
         }
         if is_managed_externally(spec) {
             return Ok(None);
         }
         let manager =
             ControllerRefManager::new(context, &self.jobs, &job, selector_of(spec.selector.as_ref())?)?;
-        let claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
+        let mut claimed = manager.with_finalizer(TRACKING_FINALIZER).claim(&self.pods).await?;
+        if job.is_deleting() {
+            // It releases no pod, so also those that no longer match must lose their finalizer here.
+            claimed = self.pods.controlled_by(job.uid());
+        }
         // The cached copy of a pod that was just adopted lacks its finalizer; its event requeues the Job.
         if claimed.iter().any(|pod| pod.controller().is_none()) {
             return Ok(None);
@@ -192,26 +195,38 @@ impl JobController {
         if outcome.as_ref().is_some_and(|outcome| !outcome.succeeded) {
             state.counts.fail_remaining(state.spec, state.pods);
         }
+        let is_deleting = state.job.is_deleting();
+        let index_backoff = IndexBackoff::of(&state).filter(|_| outcome.is_none() && !is_deleting);
+        let is_needed = |pod: &JobPod| index_backoff.as_ref().is_some_and(|backoff| backoff.needs(pod));
+        let mut releasable: Vec<&JobPod> = state.pods.iter().filter(|pod| !is_needed(pod)).collect();
+        state.counts.list(&releasable);
+        releasable.retain(|pod| !state.counts.is_unlisted(pod));
         let state = &state;
         let retry_time = self.backoffs.observe(state);
-        context.update_status(&self.jobs, state.job, state.new_status(outcome.as_ref())).await?;
+        let updated = context.update_status(&self.jobs, state.job, state.new_status(outcome.as_ref())).await;
+        if is_deleting {
+            // A status that is refused must not hold up the deletion.
+            return match updated {
+                Err(error) if is_refusal(&error) => {
+                    self.untrack_all(context, state.job, state.spec).await.and(Err(error))
+                }
+                Err(error) => Err(error),
+                Ok(()) => self.untrack(context, &releasable).await.1.map(|()| None),
+            };
+        }
+        updated?;
         match (&outcome, state.is_suspended(), has_condition(state.job, SUSPENDED)) {
-            (Some(outcome), ..) if state.is_drained() => outcome.record_event(context, state.job),
+            (Some(outcome), ..) if state.is_drained() => outcome.record_events(context, state),
             (None, true, false) => context.normal(state.job, "Suspended", "Job suspended"),
             (None, false, true) => context.normal(state.job, "Resumed", "Job resumed"),
             _ => {}
         }
         // Only now: a pod that lost its finalizer before the status listed it might never be counted.
-        let index_backoff = IndexBackoff::of(state).filter(|_| outcome.is_none());
-        let is_listed = |pod: &&JobPod| {
-            pod.has_succeeded() || pod.has_failed(state.spec) || outcome.is_some() && pod.is_deleting()
-        };
-        let is_needed = |pod: &JobPod| index_backoff.as_ref().is_some_and(|backoff| backoff.needs(pod));
-        let listed: Vec<&JobPod> =
-            state.pods.iter().filter(|pod| is_listed(pod) && !is_needed(pod)).collect();
-        let (_, untracked) = self.untrack(context, &listed).await;
+        let (active, mut ended): (Vec<_>, Vec<_>) = releasable.into_iter().partition(|pod| pod.is_active());
+        ended.retain(|pod| outcome.is_some() || pod.has_succeeded() || pod.has_failed(state.spec));
+        let (_, untracked) = self.untrack(context, &ended).await;
         if state.is_suspended() || outcome.is_some() {
-            return untracked.and(self.delete_pods(context, state.job, &state.active).await).map(|()| None);
+            return untracked.and(self.delete_pods(context, state.job, &active).await).map(|()| None);
         }
         let managed = self.manage_pods(context, state, index_backoff.as_ref(), retry_time).await;
         let next = managed.iter().flatten().copied().chain(state.until_deadline()).min();
@@ -257,40 +272,5 @@ impl JobController {
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
-    }
-
-    /// Deletes a finished Job whose TTL is over; otherwise returns the seconds that are left of it.
-    async fn delete_after_ttl(
-        &self,
-        context: &ReconcileContext,
-        job: &Job,
-        spec: &JobSpec,
-        status: &JobStatus,
-    ) -> Result<Option<i64>, Error> {
-        let Some(ttl) = spec.ttl_seconds_after_finished.filter(|_| !job.is_deleting()) else {
-            return Ok(None);
-        };
-        let finished = [COMPLETE, FAILED].into_iter().filter_map(|type_| {
-            let condition =
-                conditions::find(&status.conditions, type_).filter(|found| found.status == "True")?;
-            Some(condition.last_transition_time.as_ref()?.0.as_second())
-        });
-        // Another controller may have left the time out.
-        let Some(finished) = finished.max() else { return Ok(None) };
-        let remaining = finished + i64::from(ttl) - now_seconds();
-        if remaining > 0 {
-            return Ok(Some(remaining));
-        }
-        // Its TTL may have been raised meanwhile.
-        let preconditions = Preconditions {
-            uid: job.metadata.uid.clone(),
-            resource_version: job.metadata.resource_version.clone(),
-        };
-        let options = DeleteOptions {
-            preconditions: Some(preconditions),
-            propagation_policy: Some("Foreground".to_owned()),
-            ..DeleteOptions::default()
-        };
-        context.delete(&self.jobs, &job.key(), &options).await.map(|()| None)
     }
 }

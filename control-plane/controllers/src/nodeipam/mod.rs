@@ -16,12 +16,12 @@ use skiff_kube::{Error, Lister, ObjectKey, WatchEvent};
 pub use self::cidrset::ClusterCidrs;
 #[doc(hidden)]
 pub use self::cidrset::ClusterCidrs as PodNetworks;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     if let Some(cidrs) = context.options.cluster_cidrs.clone() {
         let state = Mutex::new(State { cidrs, waiting: BTreeSet::new() });
-        context.spawn(RangeAllocator { nodes: context.lister()?, state });
+        context.spawn(ControllerName::NodeIpam, RangeAllocator { nodes: context.lister()?, state });
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ pub use self::config::NodeLifecycleConfig;
 use self::health::NodeHealthMap;
 pub use self::local::LocalHeartbeats;
 use self::zone::{EvictionLimiter, ZoneStates};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 /// The longest time until a node that was denied its NoExecute taint is considered again.
 const ZONE_RECHECK: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let config = context.options.node_lifecycle;
     let health = Arc::new(Mutex::new(NodeHealthMap::new(config, Instant::now())));
     context.options.local_heartbeats.connect(&health);
-    context.spawn(NodeLifecycleController {
+    let controller = NodeLifecycleController {
         config,
         client: context.client.clone(),
         nodes: context.lister()?,
@@ -49,13 +49,15 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         health,
         zones: Mutex::default(),
         limiter: Mutex::default(),
-    });
+    };
+    context.spawn(ControllerName::NodeLifecycle, controller);
     readiness::start(context)?;
     tainteviction::start(context)
 }
 
 struct NodeLifecycleController {
     config: NodeLifecycleConfig,
+    /// The controller manager's, since the role of node-controller has no Leases.
     client: Arc<dyn Loopback>,
     nodes: Lister<Node>,
     leases: Lister<Lease>,

@@ -18,7 +18,7 @@ use skiff_kube::scheduling::taints::{NO_EXECUTE, tolerates};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent};
 use tokio::time::Instant;
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::mentions;
 use crate::util::pod::with_disruption_target;
 
@@ -27,12 +27,13 @@ const MAX_TOLERATION_SECONDS: i64 = 100 * 365 * 24 * 3600;
 const EVENT_REASON: &str = "TaintManagerEviction";
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(TaintEvictionController {
+    let controller = TaintEvictionController {
         nodes: context.lister()?,
         pods: context.lister()?,
         tainted: Mutex::default(),
         scheduled: Mutex::default(),
-    });
+    };
+    context.spawn(ControllerName::TaintEviction, controller);
     Ok(())
 }
 

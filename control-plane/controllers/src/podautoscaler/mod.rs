@@ -45,7 +45,7 @@ use self::metrics_client::ClusterMetricsClient;
 pub use self::metrics_client::MetricsClient;
 use self::replica_calculator::Tolerance;
 use self::scale::ScaleTarget;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::nonzero;
 
 const ABLE_TO_SCALE: &str = "AbleToScale";
@@ -53,15 +53,16 @@ const SCALING_ACTIVE: &str = "ScalingActive";
 const SCALING_LIMITED: &str = "ScalingLimited";
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
+    let Some(client) = context.client_of(ControllerName::HorizontalPodAutoscaler) else { return Ok(()) };
     let metrics_client = context.options.metrics_client.clone();
-    context.spawn(HorizontalController {
+    let controller = HorizontalController {
         config: context.options.hpa,
         hpas: context.lister()?,
         pods: context.lister()?,
-        metrics_client: metrics_client
-            .unwrap_or_else(|| Arc::new(ClusterMetricsClient(context.client.clone()))),
+        metrics_client: metrics_client.unwrap_or_else(|| Arc::new(ClusterMetricsClient(client.clone()))),
         states: Mutex::default(),
-    });
+    };
+    context.spawn_with(client, controller);
     Ok(())
 }
 
@@ -226,8 +227,10 @@ impl Controller for HorizontalController {
         let mut sync =
             HpaSync { controller: self, context, hpa: &hpa, status: hpa.status.clone().unwrap_or_default() };
         sync.run().await;
-        let updated = context.update_status(&self.hpas, &hpa, sync.status).await;
-        updated.inspect_err(|error| context.warning(&hpa, "FailedUpdateStatus", error.to_string()))?;
+        // With a back-off, it would first scale faster than its period allows, and then hardly at all.
+        if let Err(error) = context.update_status(&self.hpas, &hpa, sync.status).await {
+            context.warning(&hpa, "FailedUpdateStatus", error.to_string());
+        }
         Ok(Some(self.config.sync_period))
     }
 }

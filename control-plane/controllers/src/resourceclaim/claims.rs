@@ -10,12 +10,15 @@ use skiff_kube::resourceclaim::{FINALIZER, allocation, consumers, has_finalizer}
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership};
 
 use super::consumer_pod;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims) = (context.lister()?, context.lister()?);
-    context.spawn(ClaimController { pods, claims, claims_by_pod: Index::default() });
+    context.spawn(
+        ControllerName::ResourceClaim,
+        ClaimController { pods, claims, claims_by_pod: Index::default() },
+    );
     Ok(())
 }
 
@@ -60,12 +63,12 @@ impl Controller for ClaimController {
 
     async fn reconcile(&self, context: &ReconcileContext, key: &ObjectKey) -> ReconcileResult {
         let Some(mut claim) = self.claims.get_decoded(key)? else { return Ok(None) };
-        let mut stopped = Vec::new();
+        let (mut stopped, mut result) = (Vec::new(), Ok(None));
         for consumer in consumers(&claim) {
-            if let Some(pod) = consumer_pod(&claim, consumer)
-                && self.has_stopped(context, &pod, &consumer.uid).await?
-            {
-                stopped.push(consumer.uid.clone());
+            let Some(pod) = consumer_pod(&claim, consumer) else { continue };
+            match self.has_stopped(context, &pod, &consumer.uid).await {
+                Ok(has_stopped) => stopped.extend(has_stopped.then(|| consumer.uid.clone())),
+                Err(error) => result = Err(error),
             }
         }
         // Otherwise a finalizer without an allocation is that of a scheduler which is about to allocate.
@@ -77,7 +80,7 @@ impl Controller for ClaimController {
         if is_obsolete && consumers(&claim).is_empty() && !claim.is_deleting() {
             context.delete(&self.claims, key, &delete_options(claim.uid())).await?;
         }
-        Ok(None)
+        result
     }
 }
 

@@ -10,7 +10,7 @@ use skiff_kube::meta::ObjectMeta;
 use skiff_kube::resourceclaim::{self, ClaimName};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership, pod};
 
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::allowance::Allowance;
 use crate::util::index::Index;
 use crate::util::mentions;
@@ -20,7 +20,10 @@ const POD_CLAIM_NAME: &str = "resource.kubernetes.io/pod-claim-name";
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims, templates) = (context.lister()?, context.lister()?, context.lister()?);
-    context.spawn(PodController { pods, claims, templates, pods_by_source: Index::default() });
+    context.spawn(
+        ControllerName::ResourceClaim,
+        PodController { pods, claims, templates, pods_by_source: Index::default() },
+    );
     Ok(())
 }
 
@@ -75,14 +78,18 @@ impl Controller for PodController {
         let Some(pod) = pod else { return Ok(None) };
         let is_bound = pod::spec(&pod).node_name.as_ref().is_some_and(|node| !node.is_empty());
         let (allowance, mut created) = (Allowance::new(&self.claims, &key.namespace), Vec::new());
+        let mut result = Ok(());
         for (entry, name) in entries(&pod).into_iter().take(resourceclaim::MAX_POD_CLAIMS) {
             let found = match name.name() {
                 Some(name) => self.claims.get_decoded(&ObjectKey::new(&key.namespace, name))?,
                 None => None,
             };
-            match (name, found) {
-                (ClaimName::Generated(_), Some(claim)) if !resourceclaim::is_for_pod(&claim, pod.uid()) => {}
-                (_, Some(claim)) if is_bound => self.reserve(context, &pod, &claim).await?,
+            // A generated claim that has another owner is replaced.
+            let is_generated = matches!(name, ClaimName::Generated(_));
+            match (name, found.filter(|claim| !is_generated || resourceclaim::is_for_pod(claim, pod.uid()))) {
+                (_, Some(claim)) if is_bound => {
+                    result = result.and(self.reserve(context, &pod, &claim).await)
+                }
                 (ClaimName::Pending | ClaimName::Generated(_), None) => {
                     match self.create(context, &pod, entry, &allowance).await {
                         Ok(name) => created.push(PodResourceClaimStatus {
@@ -93,7 +100,7 @@ impl Controller for PodController {
                         Err(error) => {
                             let message = format!("PodResourceClaim {}: {error}", entry.name);
                             context.warning(&pod, "FailedResourceClaimCreation", message);
-                            return Err(error);
+                            result = result.and(Err(error));
                         }
                     }
                 }
@@ -110,7 +117,7 @@ impl Controller for PodController {
             };
             context.modify_subresource(&self.pods, &pod, "status", &record).await?;
         }
-        Ok(None)
+        result.map(|()| None)
     }
 }
 

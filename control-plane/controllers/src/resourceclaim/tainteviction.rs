@@ -14,7 +14,7 @@ use skiff_kube::resourceclaim::{allocation, consumers, results, tolerates};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, now_seconds, pod};
 
 use super::consumer_pod;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::index::Index;
 use crate::util::mentions;
 use crate::util::pod::with_disruption_target;
@@ -27,7 +27,10 @@ const UNBOUND_RETRY: Duration = Duration::from_secs(2);
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims, slices) = (context.lister()?, context.lister()?, context.lister()?);
-    context.spawn(TaintEviction { pods, claims, slices, slices_by_pool: Index::default() });
+    context.spawn(
+        ControllerName::DeviceTaintEviction,
+        TaintEviction { pods, claims, slices, slices_by_pool: Index::default() },
+    );
     Ok(())
 }
 
@@ -81,31 +84,36 @@ impl Controller for TaintEviction {
         if let Ok(left @ 1..) = u64::try_from(due.saturating_sub(now_seconds())) {
             return Ok(Some(Duration::from_secs(left.min(MAX_DELAY))));
         }
-        let mut retry = None;
+        let mut result: ReconcileResult = Ok(None);
         for consumer in consumers(&claim) {
             let Some(key) = consumer_pod(&claim, consumer) else { continue };
-            let pod = match context.get_live(&self.pods, &key).await {
-                Err(error) if error.is_not_found() => continue,
-                pod => pod?,
-            };
-            if pod.uid() != consumer.uid || pod.is_deleting() || pod::is_terminal(&pod) {
-                continue;
-            }
-            if pod::spec(&pod).node_name.is_none() {
-                retry = Some(UNBOUND_RETRY);
-                continue;
-            }
-            context.normal(&pod, "DeviceTaintManagerEviction", "Marking for deletion");
-            let message = "Device Taint manager: deleting due to NoExecute taint";
-            let status = with_disruption_target(&pod, "True", "DeletionByDeviceTaintManager", message);
-            context.update_status(&self.pods, &pod, status).await?;
-            context.delete(&self.pods, &key, &delete_options(pod.uid())).await?;
+            let evicted = self.evict(context, &key, &consumer.uid).await;
+            result = result.and_then(|retry| Ok(evicted?.or(retry)));
         }
-        Ok(retry)
+        result
     }
 }
 
 impl TaintEviction {
+    async fn evict(&self, context: &ReconcileContext, key: &ObjectKey, uid: &str) -> ReconcileResult {
+        let pod = match context.get_live(&self.pods, key).await {
+            Err(error) if error.is_not_found() => return Ok(None),
+            pod => pod?,
+        };
+        if pod.uid() != uid || pod.is_deleting() || pod::is_terminal(&pod) {
+            return Ok(None);
+        }
+        if pod::spec(&pod).node_name.is_none() {
+            return Ok(Some(UNBOUND_RETRY));
+        }
+        context.normal(&pod, "DeviceTaintManagerEviction", "Marking for deletion");
+        let message = "Device Taint manager: deleting due to NoExecute taint";
+        let status = with_disruption_target(&pod, "True", "DeletionByDeviceTaintManager", message);
+        context.update_status(&self.pods, &pod, status).await?;
+        context.delete(&self.pods, key, &delete_options(pod.uid())).await?;
+        Ok(None)
+    }
+
     fn eviction_time(&self, claim: &ResourceClaim) -> Result<Option<i64>, Error> {
         let mut times = Vec::new();
         for result in allocation(claim).map(results).unwrap_or_default() {

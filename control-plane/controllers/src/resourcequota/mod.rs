@@ -24,11 +24,13 @@ use tokio::time::Instant;
 
 use self::devices::Lookups;
 use self::monitor::Monitors;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 /// How often a quota is recalculated without an event.
 const RESYNC_PERIOD: Duration = Duration::from_secs(300);
-/// How long usage is not lowered after it has changed: admission charges an object before it is stored.
+/// The same while one of its resources cannot be listed.
+const RECOUNT_DELAY: Duration = Duration::from_secs(30);
+/// How long a charge is kept without its object: admission charges an object before it is stored.
 const ADMISSION_GRACE: Duration = Duration::from_secs(1);
 
 /// The resources that are always watched. Others are from when a quota counts them.
@@ -51,7 +53,7 @@ const MONITORED: [(&str, &str); 13] = [
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let monitored = MONITORED.iter().map(|(group, plural)| lister(&context.client, group, plural));
     let monitored = monitored.collect::<Result<_, _>>()?;
-    context.spawn(ResourceQuotaController {
+    let controller = ResourceQuotaController {
         quotas: context.lister()?,
         monitored,
         counted: Monitors::default(),
@@ -59,7 +61,8 @@ pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         classes: lister(&context.client, "resource.k8s.io", "deviceclasses")?,
         pods: lister(&context.client, "", "pods")?,
         last_used: Mutex::default(),
-    });
+    };
+    context.spawn(ControllerName::ResourceQuota, controller);
     Ok(())
 }
 
@@ -91,7 +94,7 @@ struct ResourceQuotaController {
     crds: Lister<Value>,
     classes: Lister<Value>,
     pods: Lister<Value>,
-    /// Each quota's `status.used` at its last reconcile, and since when it has been that.
+    /// Each quota's `status.used` at an earlier reconcile, and the time of that.
     last_used: Mutex<HashMap<ObjectKey, (Usage, Instant)>>,
 }
 
@@ -122,49 +125,73 @@ impl ResourceQuotaController {
         quotas
     }
 
-    /// How long a quota's `status.used` has been the same.
-    fn unchanged_for(&self, key: &ObjectKey, used: &Usage) -> Duration {
+    /// Raises the counted usage by the charges whose objects may be yet to come; if there are any, returns when to count
+    /// again.
+    fn keep_recent_charges(&self, key: &ObjectKey, recorded: &Usage, used: &mut Usage) -> Option<Duration> {
         let mut last_used = self.last_used.lock();
-        let last = last_used.entry(key.clone()).or_insert_with(|| (used.clone(), Instant::now()));
-        if last.0 != *used {
-            *last = (used.clone(), Instant::now());
+        let (earlier, since) =
+            last_used.entry(key.clone()).or_insert_with(|| (recorded.clone(), Instant::now()));
+        let (left, mut has_kept) = (ADMISSION_GRACE.checked_sub(since.elapsed()), false);
+        for (name, used) in used {
+            let Some(&recorded) = recorded.get(name).filter(|recorded| **recorded > *used) else { continue };
+            let settled = earlier.get(name).copied().filter(|earlier| left.is_none() && *earlier <= recorded);
+            let recent = recorded.saturating_sub(settled.unwrap_or(0));
+            *used = used.saturating_add(recent).min(recorded);
+            has_kept |= recent > 0;
         }
-        last.1.elapsed()
+        if earlier != recorded && left.is_none() {
+            (*earlier, *since) = (recorded.clone(), Instant::now());
+        }
+        has_kept.then(|| left.unwrap_or(ADMISSION_GRACE))
     }
 
-    /// The listers of the resources that these hard limits may apply to.
-    async fn listers(&self, client: &Arc<dyn Loopback>, hard: &Usage) -> Result<Vec<Lister<Value>>, Error> {
+    /// The listers of the resources that these hard limits may apply to, and the limits whose resource cannot be listed.
+    async fn listers(&self, client: &Arc<dyn Loopback>, hard: &Usage) -> (Vec<Lister<Value>>, Vec<String>) {
+        let mut unknown = Vec::new();
         let is_limited = |resource: &ApiResource| {
             matches!(resource.group.as_str(), "" | "resource.k8s.io")
                 || hard.contains_key(&format!("count/{}", resource.qualified_name()))
         };
         let mut listers: Vec<_> =
             self.monitored.iter().filter(|lister| is_limited(lister.resource())).cloned().collect();
-        for name in hard.keys() {
-            let Some(name) = name.strip_prefix("count/") else { continue };
+        for limit in hard.keys() {
+            let Some(name) = limit.strip_prefix("count/") else { continue };
             let (plural, group) = name.split_once('.').unwrap_or((name, ""));
             if !MONITORED.contains(&(group, plural))
                 && let Ok(lister) = lister(client, group, plural)
             {
-                self.counted.ensure(&lister).await?;
-                listers.push(lister);
+                match self.counted.ensure(&lister).await {
+                    Ok(()) => listers.push(lister),
+                    Err(error) => {
+                        tracing::warn!(resource = name, %error, "failed to count objects for a quota");
+                        unknown.push(limit.clone());
+                    }
+                }
             }
         }
-        Ok(listers)
+        (listers, unknown)
     }
 
-    /// What a namespace uses of each hard limit, and when to calculate that again.
+    /// What a namespace uses of each hard limit, and when to calculate that again. What cannot be counted stays as it
+    /// is recorded.
     async fn calculate_usage(
         &self,
         client: &Arc<dyn Loopback>,
         namespace: &str,
         spec: &ResourceQuotaSpec,
+        recorded: &Usage,
     ) -> Result<(Usage, Duration), Error> {
         let (hard, scopes) = (quota::parse(spec.hard.as_ref()), Scopes::of(spec));
         let mut used: Usage = hard.keys().map(|name| (name.clone(), 0)).collect();
         let mut resync = RESYNC_PERIOD;
         self.classes.wait_for_sync().await?;
-        for lister in self.listers(client, &hard).await? {
+        let (listers, unknown) = self.listers(client, &hard).await;
+        for name in unknown {
+            used.remove(&name);
+            used.extend(recorded.get(&name).map(|amount| (name, *amount)));
+            resync = RECOUNT_DELAY;
+        }
+        for lister in listers {
             lister.wait_for_sync().await?;
             let (objects, now) = (lister.list(namespace), now_seconds());
             let is_claims = lister.resource().qualified_name() == "resourceclaims.resource.k8s.io";
@@ -224,14 +251,10 @@ impl Controller for ResourceQuotaController {
         };
         let (spec, status) =
             (known.spec.clone().unwrap_or_default(), known.status.clone().unwrap_or_default());
-        let (used, resync) = self.calculate_usage(context.client(), &key.namespace, &spec).await?;
         let recorded = quota::parse(status.used.as_ref());
-        let is_lower =
-            recorded.iter().any(|(name, recorded)| used.get(name).is_some_and(|used| used < recorded));
-        let unchanged_for = self.unchanged_for(key, &recorded);
-        if is_lower && unchanged_for < ADMISSION_GRACE {
-            return Ok(Some(ADMISSION_GRACE - unchanged_for));
-        }
+        let (mut used, resync) =
+            self.calculate_usage(context.client(), &key.namespace, &spec, &recorded).await?;
+        let recount = self.keep_recent_charges(key, &recorded, &mut used);
         // Amounts are compared, not their spellings.
         if used != recorded || quota::parse(spec.hard.as_ref()) != quota::parse(status.hard.as_ref()) {
             let status = ResourceQuotaStatus {
@@ -241,11 +264,11 @@ impl Controller for ResourceQuotaController {
             context.update_status(&self.quotas, &known, status).await?;
             // Or a charge that restores the former usage would get no grace.
             self.last_used.lock().insert(key.clone(), (used, Instant::now()));
-        } else if context.get_live(&self.quotas, key).await?.status != known.status {
+        } else if recount.is_none() && context.get_live(&self.quotas, key).await?.status != known.status {
             // The cache of quotas lags behind that of the deleted object. A write would have met a conflict; here
             // nothing else brings the quota back, since a charge is no event for this controller.
             return Ok(Some(ADMISSION_GRACE));
         }
-        Ok(Some(resync))
+        Ok(Some(recount.unwrap_or(resync)))
     }
 }

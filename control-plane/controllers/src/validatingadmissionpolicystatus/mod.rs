@@ -14,13 +14,13 @@ use skiff_kube::controller::{Controller, ReconcileContext, ReconcileResult, Watc
 use skiff_kube::{Error, Lister, ObjectKey, WatchEvent};
 
 use self::schemas::KindSchema;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 /// With a message for each kind, more could exceed the size of an object.
 const MAX_WARNINGS: usize = 32;
 
 pub(crate) fn start(context: &mut ControllerContext) -> Result<(), Error> {
-    context.spawn(PolicyStatusController { policies: context.lister()? });
+    context.spawn(ControllerName::PolicyStatus, PolicyStatusController { policies: context.lister()? });
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, ownership, pod, stora
 
 use super::MAX_CLAIM_TEMPLATES;
 use super::pod_claims::{self, PodClaims};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::allowance::Allowance;
 use crate::util::index::Index;
 
@@ -28,7 +28,10 @@ fn after_failure(error: Error, pod_bytes: usize) -> ReconcileResult {
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (pods, claims) = (context.lister()?, context.lister()?);
-    context.spawn(EphemeralController { pods, claims, pods_by_claim: Index::default() });
+    context.spawn(
+        ControllerName::EphemeralVolume,
+        EphemeralController { pods, claims, pods_by_claim: Index::default() },
+    );
     Ok(())
 }
 

@@ -9,11 +9,11 @@ use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, storage};
 
 use super::{claim_phase, claim_uid, volume_key};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
     let (claims, volumes) = (context.lister()?, context.lister()?);
-    context.spawn(ExpandController { claims, volumes });
+    context.spawn(ControllerName::PvExpander, ExpandController { claims, volumes });
     Ok(())
 }
 

@@ -4,11 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skiff_apiserver::admission::AdmissionConfig;
 use skiff_apiserver::auth::ServiceKeys;
 use skiff_apiserver::engine::{DeleteOptions, Propagation, Target};
 use skiff_apiserver::error::Result;
 use skiff_apiserver::storage::Keys;
-use skiff_apiserver::{ApiServer, Client, Options, Ranges};
+use skiff_apiserver::{ApiServer, Client, Config, Options, Ranges};
 use skiff_controllers::{Component, Manager, NodeLifecycleConfig};
 use skiff_kube::LoopbackServer;
 use skiff_store::StoreExt;
@@ -18,6 +19,7 @@ use skiff_store::local::{LocalConfig, LocalStore};
 use skiff_store::pb::etcdserverpb::PutRequest;
 use tokio::sync::watch;
 
+use crate::audit_log::AuditLog;
 use crate::node;
 
 /// Only what hangs takes so long.
@@ -27,6 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) struct Cluster {
     pub(crate) client: Client,
     pub(crate) server: Arc<ApiServer>,
+    pub(crate) audit_log: AuditLog,
     store: Arc<LocalStore>,
     _stop: watch::Sender<bool>,
     /// Whoever drops one stops what it is for.
@@ -46,15 +49,24 @@ impl Cluster {
 
     /// One without controllers.
     pub(crate) async fn idle() -> Cluster {
+        Cluster::idle_with(Config::default()).await
+    }
+
+    /// The same with settings of the API server, except those of admission.
+    pub(crate) async fn idle_with(mut config: Config) -> Cluster {
+        // It asks more of the controllers' roles.
+        let plugins = ["OwnerReferencesPermissionEnforcement".to_owned()];
+        config.admission = AdmissionConfig::from_flags(&plugins, &[], None).unwrap();
+        let audit_log = AuditLog::default();
         let clock = Arc::new(SystemClock::default());
         let store = LocalStore::open(Arc::new(MemEngine::new()), LocalConfig::default(), clock).unwrap();
         let key = rcgen::KeyPair::generate().unwrap();
         let (stop, stopping) = watch::channel(false);
-        let server = ApiServer::new(Options {
+        let options = Options {
             store: store.clone(),
             keys: ServiceKeys { signing: key.serialize_pem(), checking: vec![key.public_key_pem()] },
             encryption: Keys::default(),
-            audit: None,
+            audit: Some(audit_log.backend()),
             authorities: "the authorities".to_owned(),
             proxy: None,
             issuer: "https://kubernetes.default.svc".to_owned(),
@@ -64,13 +76,13 @@ impl Cluster {
             seats: skiff_apiserver::SEATS,
             version: "0".to_owned(),
             stop: stopping,
-        });
-        let server = server.unwrap();
+        };
+        let server = ApiServer::with_config(options, config).unwrap();
         server.prepare().await;
         let running = server.clone();
         tokio::spawn(async move { running.run().await });
         let client = Client::new(server.clone(), "system:admin", "tests");
-        let cluster = Cluster { client, server, store, _stop: stop, managers: Mutex::default() };
+        let cluster = Cluster { client, server, audit_log, store, _stop: stop, managers: Mutex::default() };
         // Without it no pod can be made.
         cluster.until(("", "serviceaccounts", "default"), |_| true).await;
         cluster.add_node("n1").await;

@@ -3,6 +3,7 @@
 mod addons;
 mod admission_policies;
 mod aggregated;
+mod audit_log;
 mod autoscaling;
 mod bounds;
 mod cluster;
@@ -12,6 +13,7 @@ mod devices;
 mod disruption;
 mod failover;
 mod garbage;
+mod identities;
 mod idle;
 mod jobs;
 mod local_path;

@@ -5,7 +5,6 @@ use skiff_kube::{Method, Request, escape};
 
 use super::remaining::RemainingContent;
 use crate::aggregation::ApiService;
-use crate::auth::User;
 use crate::controllers::content::{Deletions, MAX_LISTED, Terminating};
 use crate::error::Result;
 use crate::object;
@@ -87,7 +86,7 @@ impl ApiServer {
         resource: &Value,
         path: &str,
     ) -> Result<i64> {
-        let (user, at_once) = (User::server(), supports(resource, "deletecollection"));
+        let (user, at_once) = (terminating.ctx.user.clone(), supports(resource, "deletecollection"));
         let list = |limit: usize| self.ask(&user, Request::get(format!("{path}?limit={limit}")));
         let found = match list(if at_once { 1 } else { MAX_LISTED }).await {
             // Discovery may name what is not served.

@@ -10,12 +10,14 @@ mod aggregated;
 mod remaining;
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use skiff_kube::controller::names::ControllerName;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -25,7 +27,7 @@ use crate::cache::WatchBatch;
 use crate::engine::Change;
 use crate::error::{Error, Result};
 use crate::object;
-use crate::request::{RequestContext, Target};
+use crate::request::Target;
 use crate::resource::SubresourceKind;
 use crate::server::ApiServer;
 use skiff_kube::recovery::recover;
@@ -171,6 +173,9 @@ impl ApiServer {
             found => found?.value()?,
         };
         let is_terminating = object::at(&found, "metadata.deletionTimestamp").is_some();
+        if is_terminating && !self.controllers.contains(ControllerName::Namespace) {
+            return Ok(true);
+        }
         let done = if is_terminating {
             drop(worker);
             let since = workers.notice(name, object::text(&found, "metadata.uid"));
@@ -185,17 +190,33 @@ impl ApiServer {
             self.ensure_namespace_defaults(name).boxed().await.map(|()| true)
         };
         match done {
-            // It has begun terminating, or the write conflicted: a watch event follows. A terminating namespace is
-            // requeued until it is gone.
-            Err(error) if matches!(error.code(), 403 | 404 | 409) => Ok(!is_terminating),
+            // It is gone, or the write conflicted: a watch event follows. A terminating namespace is requeued until it
+            // is gone.
+            Err(error) if matches!(error.code(), 404 | 409) => Ok(!is_terminating),
+            // It has begun terminating, or a policy, a quota or a role stands in the way for now.
+            Err(error) if error.code() == 403 => {
+                tracing::debug!(%error, namespace = name, "a write for a namespace was forbidden; requeued");
+                Ok(false)
+            }
             done => done,
         }
     }
 
     /// Ensures the `default` ServiceAccount and the root CA ConfigMap.
     async fn ensure_namespace_defaults(&self, namespace: &str) -> Result<()> {
-        let account = json!({ "metadata": { "name": "default" } });
-        self.ensure("", "serviceaccounts", namespace, account).await?;
+        let mut result = Ok(());
+        if self.controllers.contains(ControllerName::ServiceAccount) {
+            let ctx = self.context_of(ControllerName::ServiceAccount);
+            let account = json!({ "metadata": { "name": "default" } });
+            result = self.ensure_as(&ctx, "", "serviceaccounts", namespace, account).await.map(drop);
+        }
+        if self.controllers.contains(ControllerName::RootCaPublisher) {
+            result = result.and(self.publish_root_ca(namespace).await);
+        }
+        result
+    }
+
+    async fn publish_root_ca(&self, namespace: &str) -> Result<()> {
         let ca_bundle = self.ca_bundle.borrow().clone();
         let map = json!({
             "metadata": {
@@ -206,7 +227,7 @@ impl ApiServer {
             },
             "data": { "ca.crt": ca_bundle },
         });
-        self.ensure_config_map(namespace, map).await
+        self.ensure_config_map(&self.context_of(ControllerName::RootCaPublisher), namespace, map).await
     }
 
     /// Deletes a namespace's content, and removes the finalizer once nothing is left.
@@ -219,10 +240,14 @@ impl ApiServer {
         if self.is_loading_apis() {
             return Ok(false);
         }
-        let terminating =
-            Terminating { target: namespace.clone(), uid: object::text(found, "metadata.uid").to_owned() };
+        let ctx = Arc::new(self.context_of(ControllerName::Namespace));
+        let terminating = Terminating {
+            target: namespace.clone(),
+            uid: object::text(found, "metadata.uid").to_owned(),
+            ctx: ctx.clone(),
+        };
         let registry = self.registry();
-        let (pods, others): (Vec<_>, Vec<_>) = registry
+        let (pods, mut others): (Vec<_>, Vec<_>) = registry
             .persisted()
             .filter(|resource| resource.namespaced)
             .partition(|resource| resource.builtin() == "Pod");
@@ -230,8 +255,10 @@ impl ApiServer {
         for resource in pods {
             remaining.add(resource, self.delete_content(&terminating, resource, &namespace.name).await)?;
         }
-        // Pods' dependencies must outlive them.
-        if remaining.is_empty() {
+        // Pods' dependencies must outlive them, but a pod's deletion may be refused until something else is gone.
+        if !remaining.has_objects() {
+            // Such a pod runs on, and must stay isolated.
+            others.retain(|resource| remaining.is_empty() || resource.builtin() != "NetworkPolicy");
             for resource in others {
                 remaining
                     .add(resource, self.delete_content(&terminating, resource, &namespace.name).await)?;
@@ -255,7 +282,7 @@ impl ApiServer {
             }
             Ok(())
         });
-        self.engine.update(&RequestContext::server(), &target, &change).await.map(|_| true)
+        self.update_as(&ctx, &target, &change).await.map(|()| true)
     }
 
     /// Reports the remaining content in the namespace's conditions.
@@ -264,13 +291,13 @@ impl ApiServer {
         terminating: Terminating,
         remaining: RemainingContent,
     ) -> Result<()> {
-        let target = terminating.target.clone().with_subresource("status");
+        let (ctx, target) = (terminating.ctx.clone(), terminating.target.clone().with_subresource("status"));
         let change = Change::edit(move |namespace| {
             terminating.check(namespace)?;
             namespace["status"]["conditions"] = remaining.conditions(&namespace["status"]["conditions"]);
             Ok(())
         });
-        self.engine.update(&RequestContext::server(), &target, &change).await.map(drop)
+        self.update_as(&ctx, &target, &change).await
     }
 }
 

@@ -28,6 +28,11 @@ impl RemainingContent {
         self.resources.is_empty() && self.errors.is_empty() && self.unavailable.is_empty()
     }
 
+    /// Whether objects remain whose deletion was accepted.
+    pub(super) fn has_objects(&self) -> bool {
+        !self.resources.is_empty()
+    }
+
     pub(super) fn add_error(&mut self, resource: &str, error: &Error) {
         self.errors.push(format!("{resource}: {error}"));
     }

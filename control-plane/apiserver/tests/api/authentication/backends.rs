@@ -105,7 +105,8 @@ async fn a_webhook_before_rbac_denies_what_matches_its_conditions() {
 async fn auditing(kubeconfig: &str, mode: WebhookMode) -> Server {
     let mut options = WebhookOptions::default();
     (options.mode, options.max_size, options.max_wait) = (mode, 4, Duration::from_secs(3600));
-    let policy = b"apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n";
+    let policy = b"apiVersion: audit.k8s.io/v1\nkind: Policy\n\
+                   rules: [{level: None, userGroups: ['system:serviceaccounts']}, {level: Metadata}]\n";
     let audit = Audit::new(policy, Box::new(std::io::sink())).unwrap();
     let audit = audit.with_webhook(AuditWebhook::load(std::path::Path::new(kubeconfig), options).unwrap());
     let server = Server::with_audit(Some(audit)).await;

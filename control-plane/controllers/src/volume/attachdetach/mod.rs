@@ -25,7 +25,7 @@ use self::node::NodeState;
 use self::state::VolumeId;
 use super::pod_claims::{self, PodClaims};
 use super::volume_key;
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
@@ -42,7 +42,7 @@ pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         detach_requested: Mutex::default(),
         force_detach_on_timeout: context.options.force_detach_on_timeout,
     };
-    context.spawn(controller);
+    context.spawn(ControllerName::AttachDetach, controller);
     Ok(())
 }
 

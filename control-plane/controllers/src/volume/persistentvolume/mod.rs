@@ -20,7 +20,7 @@ use skiff_kube::core::{PersistentVolume, PersistentVolumeClaim, Pod};
 use skiff_kube::{Cached, Error, Lister, Object, ObjectKey, WatchEvent, storage};
 
 use super::{claim_key, claim_ref, volume_key, volume_phase};
-use crate::manager::ControllerContext;
+use crate::manager::{ControllerContext, ControllerName};
 use crate::util::index::Index;
 
 pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
@@ -33,7 +33,7 @@ pub(super) fn start(context: &mut ControllerContext) -> Result<(), Error> {
         volume_index: Index::default(),
         matching: tokio::sync::Mutex::new(()),
     };
-    context.spawn(controller);
+    context.spawn(ControllerName::PvBinder, controller);
     Ok(())
 }
 

@@ -94,6 +94,10 @@ impl LoopbackServer for Counting<Arc<ApiServer>> {
     fn loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
         self.wrap(self.inner.clone().loopback(user, field_manager))
     }
+
+    fn unprivileged_loopback(self: Arc<Self>, user: &str, field_manager: &str) -> Arc<dyn Loopback> {
+        self.wrap(self.inner.clone().unprivileged_loopback(user, field_manager))
+    }
 }
 
 #[async_trait]
@@ -179,6 +183,10 @@ impl WatchCache for Counting<(String, Arc<dyn WatchCache>)> {
             return Box::pin(futures::stream::pending());
         }
         self.inner.1.watch(after)
+    }
+
+    async fn wait_until_current(&self) -> Result<(), Error> {
+        self.inner.1.wait_until_current().await
     }
 
     async fn wait_for(&self, revision: i64) -> Result<(), Error> {

@@ -128,7 +128,10 @@ impl Fixture {
     pub(super) async fn start() -> Fixture {
         let (cluster, disk) = (Cluster::idle().await, tempfile::tempdir().unwrap());
         let peers = Arc::new(Peers {
-            api: cluster.server.clone().loopback(skiff_addons::USER, "local-path-provisioner"),
+            api: cluster.server.clone().unprivileged_loopback(
+                "system:serviceaccount:kube-system:local-path-provisioner-service-account",
+                "local-path-provisioner",
+            ),
             volumes: Volumes::new(disk.path().join("records")),
             steps_left: Mutex::default(),
             stopped: Notify::new(),

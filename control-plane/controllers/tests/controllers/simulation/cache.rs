@@ -4,6 +4,7 @@
 //! one reason to wake at a time, and the random order of its `select!` decides nothing.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -13,7 +14,11 @@ use parking_lot::Mutex;
 use skiff_kube::cache::{RawEvent, RawObject, WatchCache};
 use skiff_kube::{Error, ObjectKey};
 
+use super::api::refusal;
 use super::record::{Change, Record, Records};
+
+/// As the real one, a wait gives up, and sooner than the longest lag ends.
+const WAIT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// By default it has not synced, so that a controller that watches it never starts.
 #[derive(Default)]
@@ -23,6 +28,8 @@ pub(super) struct Cache(Mutex<State>);
 struct State {
     records: Records,
     revision: i64,
+    /// The revision of the last change that it has to show.
+    committed: i64,
     history: Vec<Change>,
     watchers: Vec<Watcher>,
     waiters: Vec<(i64, oneshot::Sender<()>)>,
@@ -44,6 +51,10 @@ impl Cache {
 
     pub(super) fn record(&self, name: &str) -> Option<Arc<Record>> {
         self.0.lock().records.get(name).cloned()
+    }
+
+    pub(super) fn note_commit(&self, revision: i64) {
+        self.0.lock().committed = revision;
     }
 
     pub(super) fn show(&self, change: Change) {
@@ -101,11 +112,21 @@ impl WatchCache for Cache {
         stream.map(Ok).boxed()
     }
 
+    async fn wait_until_current(&self) -> Result<(), Error> {
+        let committed = self.0.lock().committed;
+        self.wait_for(committed).await
+    }
+
     async fn wait_for(&self, revision: i64) -> Result<(), Error> {
+        if self.0.lock().revision == 0 {
+            return std::future::pending().await;
+        }
         if self.0.lock().revision < revision {
             let (waiter, woken) = oneshot::channel();
             self.0.lock().waiters.push((revision, waiter));
-            let _ = woken.await;
+            if tokio::time::timeout(WAIT_TIMEOUT, woken).await.is_err() {
+                return Err(refusal(504, "Timeout", "the cache lags"));
+            }
         }
         Ok(())
     }

@@ -36,8 +36,6 @@ const MAX_LAG_MS: u64 = 2000;
 const MAX_POD_MS: u64 = 2000;
 /// Some pods are unready for longer, or their readiness would make up for a deletion that came too early.
 const MAX_UNREADY_MS: u64 = 20_000;
-/// As after a Lease has expired, the new leader's caches have all writes of the old one.
-const ELECTION_MS: u64 = MAX_WEBHOOK_MS + MAX_LAG_MS + 1;
 
 pub(super) struct Outcome {
     pub(super) verdict: Verdict,
@@ -145,7 +143,7 @@ impl World {
         self.log(format_args!("all is done"));
         self.faults = Faults::default();
         self.after(0, Step::KillLeader);
-        self.settle(self.facts.unconfirmed_claim_writes).await
+        self.settle(0).await
     }
 
     async fn round(&mut self, actions: Vec<Action>) -> Verdict {
@@ -229,7 +227,10 @@ impl World {
             Step::KillLeader => {
                 self.log(format_args!("the leader is killed"));
                 self.leader.abort_all();
-                self.after(ELECTION_MS, Step::ElectLeader);
+                // Its last requests are served, but the caches need not show them.
+                let last = self.agenda.iter().rfind(|(_, step)| matches!(step, Step::Serve(..)));
+                let served = last.map_or(Instant::now(), |((time, _), _)| *time);
+                self.at(served + Duration::from_millis(1), Step::ElectLeader);
             }
             Step::ElectLeader => self.elect_leader(),
         }
@@ -254,7 +255,6 @@ impl World {
         }
         let response = self.facts.api.serve(request);
         if self.rng.chance(self.faults.lost_percent) {
-            self.facts.note_lost_response();
             return Err(refusal(504, "Timeout", "the response is lost"));
         }
         response
@@ -273,6 +273,7 @@ impl World {
             if let Some(pod) = change.deleted_pod() {
                 self.within(MAX_POD_MS, Step::Kubelet(pod.uid.clone(), Transition::Stop));
             }
+            self.server.cache(change.object().kind).note_commit(change.revision);
             let cache = change.object().kind as usize;
             let lag = Duration::from_millis(self.rng.below(self.faults.lag_ms[cache]));
             self.caught_up[cache] = self.caught_up[cache].max(Instant::now() + lag);

@@ -37,18 +37,17 @@ impl Workload for DaemonSet {
         let set = facts.owner();
         if let Some(new) = change.created_pod() {
             let surge = set.count("/spec/updateStrategy/rollingUpdate/maxSurge");
-            let rivals = facts.count_confirmed(|pod| {
+            let rivals = facts.api.count_pods(|pod| {
                 pod.is_active() && pod.node() == new.node() && (surge == 0 || pod.image() == new.image())
             });
             require(rivals <= 1, Promise::OnePod)?;
             // A node no longer counts once its new pod is available, even if the old one cannot be deleted.
-            let starting = facts.count_confirmed(|pod| pod.is_active() && !pod.is_available());
+            let starting = facts.api.count_pods(|pod| pod.is_active() && !pod.is_available());
             let is_surging = surge > 0 && facts.is_undisturbed && new.image() != IMAGES[0];
-            require(!is_surging || starting <= surge + facts.unconfirmed.len(), Promise::MaxSurge)?;
+            require(!is_surging || starting <= surge, Promise::MaxSurge)?;
         }
         if set.image() != IMAGES[0] && facts.rollout_deletes_available_pod(change) {
-            let allowed =
-                set.count("/spec/updateStrategy/rollingUpdate/maxUnavailable") + facts.unconfirmed.len();
+            let allowed = set.count("/spec/updateStrategy/rollingUpdate/maxUnavailable");
             require(unavailable_nodes(facts) <= allowed, Promise::MaxUnavailable)?;
         }
         Ok(())

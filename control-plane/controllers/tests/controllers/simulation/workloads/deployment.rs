@@ -48,15 +48,13 @@ impl Workload for Deployment {
         }
         if let Some(new) = change.created_pod() {
             let siblings =
-                facts.count_confirmed(|pod| pod.is_active() && pod.controller() == new.controller());
+                facts.api.count_pods(|pod| pod.is_active() && pod.controller() == new.controller());
             require(siblings <= self.most_replicas[new.controller().unwrap().uid], Promise::NoSurplusPod)?;
             let old = facts.api.count_pods(|pod| !pod.is_terminal() && pod.image() != new.image());
             require(is_rolling || !facts.is_undisturbed || old == 0, Promise::Order)?;
         }
-        // While it is created, a ReplicaSet deletes only what a lost response has made it create twice.
-        if is_rolling && owner.image() != IMAGES[0] && facts.rollout_deletes_available_pod(change) {
-            let allowed =
-                owner.count("/spec/strategy/rollingUpdate/maxUnavailable") + facts.unconfirmed.len();
+        if is_rolling && facts.rollout_deletes_available_pod(change) {
+            let allowed = owner.count("/spec/strategy/rollingUpdate/maxUnavailable");
             let available = facts.api.count_pods(Record::is_available);
             require(available + allowed >= owner.replicas(), Promise::MaxUnavailable)?;
         }

@@ -58,8 +58,8 @@ impl Workload for Job {
         if let Some(new) = change.created_pod() {
             let awaits_termination = job.value["spec"]["podReplacementPolicy"] == "Failed";
             let runs = |pod: &Record| pod.is_active() || awaits_termination && !pod.is_terminal();
-            require(facts.count_confirmed(runs) <= self.most_parallelism, Promise::NoSurplusPod)?;
-            let rivals = facts.count_confirmed(|pod| runs(pod) && index(pod) == index(new));
+            require(facts.api.count_pods(runs) <= self.most_parallelism, Promise::NoSurplusPod)?;
+            let rivals = facts.api.count_pods(|pod| runs(pod) && index(pod) == index(new));
             require(index(new).is_none() || rivals <= 1, Promise::OnePod)?;
         }
         require(job.count("/status/succeeded") <= self.succeeded.len(), Promise::CountedOnce)?;

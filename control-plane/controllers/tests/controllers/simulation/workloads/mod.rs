@@ -5,7 +5,6 @@ mod deployment;
 mod job;
 mod stateful_set;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -106,38 +105,19 @@ pub(super) struct Facts {
     /// Whether this round only creates the workload, or only rolls it out once. Otherwise upstream too may act on
     /// a spec or a readiness that is out of date, and exceed the limits of a rollout.
     is_undisturbed: bool,
-    /// The UIDs of the pods whose creation or deletion lost its response in this round. Upstream drops its
-    /// expectation at any error, and so may create or delete one more for each.
-    unconfirmed: BTreeSet<String>,
-    /// As upstream, a changed claim wakes no StatefulSet. So each may leave an owner for a later reconcile to correct.
-    pub(super) unconfirmed_claim_writes: usize,
 }
 
 impl Facts {
     pub(super) fn new(kind: Kind, api: Api) -> Facts {
-        Facts { kind, api, is_undisturbed: true, unconfirmed: BTreeSet::new(), unconfirmed_claim_writes: 0 }
+        Facts { kind, api, is_undisturbed: true }
     }
 
     pub(super) fn begin_round(&mut self, actions: &[Action]) {
         self.is_undisturbed = matches!(actions, [] | [Action::SetImage(_)]);
-        self.unconfirmed.clear();
-    }
-
-    /// For the request that was just served.
-    pub(super) fn note_lost_response(&mut self) {
-        let pods = self.api.changes.iter().filter_map(|change| change.created_pod().or(change.deleted_pod()));
-        self.unconfirmed.extend(pods.map(|pod| pod.uid.clone()));
-        let claims =
-            self.api.changes.iter().filter(|change| change.object().kind == Kind::PersistentVolumeClaim);
-        self.unconfirmed_claim_writes += claims.count();
     }
 
     pub(super) fn owner(&self) -> Arc<Record> {
         self.api.get(self.kind, NAME).unwrap()
-    }
-
-    fn count_confirmed(&self, is: impl Fn(&Record) -> bool) -> usize {
-        self.api.count_pods(|pod| is(pod) && !self.unconfirmed.contains(&pod.uid))
     }
 
     fn rollout_deletes_available_pod(&self, change: &Change) -> bool {
