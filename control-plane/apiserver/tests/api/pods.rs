@@ -133,3 +133,13 @@ async fn a_resize_ignores_other_fields_and_refuses_other_containers() {
     let spec = resize("c").await.good()["spec"].take();
     assert_eq!((spec.get("hostPID"), text(&spec, "/containers/0/image")), (None, "i"));
 }
+
+#[tokio::test]
+async fn a_strategic_patch_replaces_the_selector_of_a_budget() {
+    let server = start().await;
+    create_budget(&server, "b", "AlwaysAllow").await;
+    let patch = json!({ "spec": { "selector": { "matchLabels": { "c": "d" } } } });
+    let (path, strategic) = (format!("{BUDGETS}/b"), "strategic-merge-patch+json");
+    let patched = server.patch(&path, strategic, &patch.to_string()).await.good();
+    assert_eq!(patched["spec"]["selector"], patch["spec"]["selector"]);
+}

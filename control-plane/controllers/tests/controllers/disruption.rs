@@ -179,3 +179,15 @@ async fn no_pod_is_evicted_for_the_servers_downtime_or_when_most_nodes_are_lost(
     assert!(!is_evicting_after_a_start(&["Unknown", "False"], old).await);
     assert!(!is_evicting_after_a_start(&["Unknown", "False", "False", "True"], json!([])).await);
 }
+
+#[tokio::test]
+async fn a_budget_goes_by_the_ready_condition_and_not_the_phase() {
+    let cluster = Cluster::start().await;
+    let place = held_pod(&cluster, json!([])).await;
+    cluster.edit_status(place, |status| status["phase"] = json!("Succeeded")).await;
+    let budget = json!({ "metadata": { "name": "all" }, "spec": { "minAvailable": 0, "selector": {} } });
+    cluster.create("policy", "poddisruptionbudgets", budget).await;
+    cluster
+        .until(("policy", "poddisruptionbudgets", "all"), |all| all["status"]["currentHealthy"] == 1)
+        .await;
+}

@@ -84,6 +84,10 @@ fn field(
 ) -> Result<Option<Value>, PatchError> {
     let field = ty.and_then(|ty| ty.field(name));
     match (live, patch) {
+        (Value::Object(_), Value::Object(mut patch)) if field.is_some_and(|field| field.patch_replaces) => {
+            patch.shift_remove(DIRECTIVE);
+            Ok(Some(Value::Object(patch)))
+        }
         (Value::Object(live), Value::Object(patch)) => {
             let inner = field.and_then(|field| inner(&field.ty));
             object(live, patch, inner, steps).map(Value::Object).map(Some)
