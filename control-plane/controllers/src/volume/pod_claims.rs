@@ -122,7 +122,7 @@ pub(super) fn needs(pod: &Pod, claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Upstream: `IsPodTerminated`.
-fn is_terminated(pod: &Pod) -> bool {
+pub(super) fn is_terminated(pod: &Pod) -> bool {
     let lists = pod.status.iter().flat_map(|status| {
         [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses]
     });

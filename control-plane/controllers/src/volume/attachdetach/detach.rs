@@ -40,13 +40,23 @@ fn decide(id: &VolumeId, node: Option<&NodeState>, waited: Duration, force_on_ti
     }
 }
 
+/// The time to unmount does not run out while a pod may be writing to the volume.
+fn detach_requests(
+    volume: &Volume,
+    known: &BTreeMap<String, Instant>,
+    now: Instant,
+) -> BTreeMap<String, Instant> {
+    let since =
+        |node: &String| known.get(node).copied().filter(|_| !volume.placements[node].has_stranded_pod);
+    volume.unneeded_on().map(|node| (node.clone(), since(node).unwrap_or(now))).collect()
+}
+
 impl AttachDetachController {
     /// The nodes to detach a volume from, and since when.
     pub(super) fn note_detach_requests(&self, volume: &Volume) -> BTreeMap<String, Instant> {
         let mut all = self.detach_requested.lock();
         let known = all.remove(&volume.id).unwrap_or_default();
-        let since = |node: &String| (node.clone(), known.get(node).copied().unwrap_or_else(Instant::now));
-        let requested: BTreeMap<_, _> = volume.unneeded_on().map(since).collect();
+        let requested = detach_requests(volume, &known, Instant::now());
         if !requested.is_empty() {
             all.insert(volume.id.clone(), requested.clone());
         }
@@ -92,7 +102,21 @@ impl AttachDetachController {
 
 #[cfg(test)]
 mod tests {
+    use super::super::state::Placement;
     use super::*;
+
+    #[test]
+    fn the_wait_does_not_run_out_under_a_pod_that_has_lost_its_claim() {
+        let (node, then) = (|| "n".to_owned(), Instant::now());
+        let now = then + MAX_WAIT_FOR_UNMOUNT;
+        for (has_stranded_pod, since) in [(false, then), (true, now)] {
+            let placement =
+                Placement { has_stranded_pod, attachment: Some(Default::default()), ..Placement::default() };
+            let id = VolumeId(ObjectKey::new("d", "v"));
+            let volume = Volume { id, is_exclusive: true, placements: [(node(), placement)].into() };
+            assert_eq!(detach_requests(&volume, &[(node(), then)].into(), now)["n"], since);
+        }
+    }
 
     #[test]
     fn a_mounted_volume_is_forced_only_off_a_node_that_is_out_of_service_or_long_unhealthy() {

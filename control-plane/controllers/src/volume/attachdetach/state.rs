@@ -74,6 +74,8 @@ pub(super) struct Placement {
     pub(super) pods: Vec<Pod>,
     /// The PersistentVolume through which they do.
     pub(super) volume_name: String,
+    /// A pod there names its claim, which was removed by force or is Lost. It may have mounted the volume before.
+    pub(super) has_stranded_pod: bool,
     pub(super) attachment: Option<VolumeAttachment>,
 }
 
@@ -130,12 +132,17 @@ impl AttachDetachController {
             else {
                 continue;
             };
-            for pod in self.pods_needing(&volume)? {
+            let (pods, is_bound) = self.pods_of(&volume)?;
+            for pod in pods {
                 let Some(node) = pod::spec(&pod).node_name.clone().filter(|node| !node.is_empty()) else {
                     continue;
                 };
-                is_exclusive |= !allows_multi_attach(&volume);
                 let placement = placements.entry(node).or_default();
+                if !is_bound {
+                    placement.has_stranded_pod = true;
+                    continue;
+                }
+                is_exclusive |= !allows_multi_attach(&volume);
                 placement.volume_name.clone_from(&key.name);
                 placement.pods.push(pod);
             }
@@ -156,19 +163,22 @@ impl AttachDetachController {
         Ok(Volume { id, is_exclusive, placements })
     }
 
-    fn pods_needing(&self, volume: &PersistentVolume) -> Result<Vec<Pod>, Error> {
-        let claim = claim_key(volume).map(|key| self.claims.get_decoded(&key)).transpose()?.flatten();
-        let Some(claim) = claim.filter(|claim| {
+    /// The pods that use the claim in a volume's `claimRef`, and whether that is bound to it.
+    fn pods_of(&self, volume: &PersistentVolume) -> Result<(Vec<Pod>, bool), Error> {
+        let Some(key) = claim_key(volume) else { return Ok((Vec::new(), false)) };
+        let claim = self.claims.get_decoded(&key)?.filter(|claim| {
             claim_phase(claim) == "Bound"
                 && claim_uid(volume) == Some(claim.uid())
                 && volume_key(claim) == Some(volume.key())
-        }) else {
-            return Ok(Vec::new());
+        });
+        let uses = |pod: &Pod| match &claim {
+            Some(claim) => pod_claims::needs(pod, claim),
+            None => !pod_claims::is_terminated(pod),
         };
         let mut pods = Vec::new();
-        for key in self.pods_by_claim.get(&claim.key()) {
-            pods.extend(self.pods.get_decoded(&key)?.filter(|pod| pod_claims::needs(pod, &claim)));
+        for key in self.pods_by_claim.get(&key) {
+            pods.extend(self.pods.get_decoded(&key)?.filter(uses));
         }
-        Ok(pods)
+        Ok((pods, claim.is_some()))
     }
 }

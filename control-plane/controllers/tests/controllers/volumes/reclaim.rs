@@ -85,3 +85,20 @@ async fn a_cache_that_lags_neither_releases_a_volume_nor_loses_a_claim() {
         assert_eq!(object["status"]["phase"], "Bound");
     }
 }
+
+#[tokio::test]
+async fn a_deleted_volume_that_was_bound_meanwhile_stays_protected() {
+    let (cluster, place) = (Cluster::idle().await, ("", VOLUMES, "data"));
+    let server = Counting::new(cluster.server.clone());
+    cluster.create("", VOLUMES, volume("data", "1Gi", json!({}))).await;
+    cluster.edit_status(place, |status| status["phase"] = json!("Available")).await;
+    cluster.delete(place, Propagation::Background).await;
+    server.freeze(VOLUMES, &ObjectKey::new("", "data"));
+    cluster.edit_status(place, |status| status["phase"] = json!("Bound")).await;
+    cluster.manage_through(&server, "a", |manager| manager);
+    for later in ["a", "b"] {
+        cluster.add_available(volume(later, "1Gi", json!({}))).await;
+        cluster.remove(("", VOLUMES, later)).await;
+    }
+    assert!(cluster.live(place).await.is_some());
+}
