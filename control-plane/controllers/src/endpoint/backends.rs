@@ -64,7 +64,9 @@ struct Spec {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Container {
+    restart_policy: Option<String>,
     ports: Option<Vec<ContainerPort>>,
 }
 
@@ -114,7 +116,9 @@ impl<'a> PortResolver<'a> {
 
     fn resolve(&mut self, pod: &Spec) -> Arc<[EndpointPort]> {
         let mut numbers = NamedPorts::new();
-        let containers = pod.containers.iter().chain(&pod.init_containers).flatten();
+        let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
+        let containers =
+            items(&pod.containers).iter().chain(items(&pod.init_containers).iter().filter(is_sidecar));
         for port in containers.flat_map(|container| items(&container.ports)) {
             if let Some((name, protocols)) =
                 port.name.as_deref().and_then(|name| self.named.get_key_value(name))

@@ -90,6 +90,10 @@ pub(super) async fn reconcile(
 ) -> Result<(), Error> {
     let mut existing = slices.of_service(&service.key())?;
     existing.retain(|slice| slice.address_type == family);
+    // Those of an earlier Service of this name may be garbage collected at any time.
+    let (existing, foreign): (Vec<_>, Vec<_>) = existing.into_iter().partition(|slice| {
+        items(&slice.metadata.owner_references).iter().any(|owner| owner.uid == service.uid())
+    });
     let metadata = slices.metadata(service, inherited_labels(service));
     let desired = distribute(&existing, backends, zones);
     limits::check_slices(desired.len(), &metadata)?;
@@ -134,8 +138,10 @@ pub(super) async fn reconcile(
             changed = changed.and(context.modify(&slices.lister, known, update).await.map(drop));
         }
     }
-    for index in surplus {
-        changed = changed.and(slices.delete(context, &existing[index]).await);
+    let replaced = if created.is_ok() { foreign.as_slice() } else { &[] };
+    let obsolete: Vec<_> = surplus.iter().map(|index| &existing[*index]).chain(replaced).collect();
+    for slice in obsolete {
+        changed = changed.and(slices.delete(context, slice).await);
     }
     created.and(changed)
 }

@@ -22,7 +22,7 @@ async fn report(cluster: &Cluster, ready: &'static str) {
 }
 
 /// Registers a webhook without a Service for the objects with the label `app=guarded`.
-async fn guard(cluster: &Cluster, operations: &[&str], resources: &[&str]) {
+pub(crate) async fn guard(cluster: &Cluster, operations: &[&str], resources: &[&str]) {
     let webhook = json!({
         "name": "dead.example.com", "objectSelector": { "matchLabels": { "app": "guarded" } },
         "rules": [{ "apiGroups": ["*"], "apiVersions": ["*"], "operations": operations, "resources": resources }],
@@ -177,4 +177,20 @@ async fn the_garbage_collectors_go_on_after_a_refusal() {
     for place in [("", "pods", "a"), ("", "configmaps", "owner")] {
         cluster.client.get(&cluster.target(place)).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_pod_that_is_bound_to_a_node_that_is_not_ready_is_not_ready() {
+    let (cluster, place, mut unbound) = (Cluster::start().await, ("", "pods", "p"), pod("p", "web", "i"));
+    run(&cluster, pod("first", "web", "i")).await;
+    report(&cluster, "Unknown").await;
+    cluster.until_event("first", "NodeNotReady").await;
+    report(&cluster, "False").await;
+    unbound["spec"]["schedulerName"] = json!("other");
+    cluster.create("", "pods", unbound).await;
+    let ready = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
+    let mut bound = cluster.edit_status(place, move |status| *status = ready.clone()).await;
+    bound["spec"]["nodeName"] = json!("n1");
+    cluster.store(place, &bound).await;
+    cluster.until(place, |pod| condition(pod, "Ready")["status"] == "False").await;
 }

@@ -98,7 +98,9 @@ async fn slices_have_hints_and_endpoints_omit_pods_without_the_port() {
         })
         .await;
     let mut portless = pod("portless", "i");
-    portless["spec"]["containers"][0]["ports"] = Value::Null;
+    // An init container has ended by then.
+    let ports = portless["spec"]["containers"][0]["ports"].take();
+    portless["spec"]["initContainers"] = json!([{ "name": "init", "image": "i", "ports": ports }]);
     for pod in [portless, pod("good", "i")] {
         let created = cluster.create("", "pods", pod).await;
         cluster
@@ -113,6 +115,7 @@ async fn slices_have_hints_and_endpoints_omit_pods_without_the_port() {
     cluster.create("", "services", json!({ "metadata": { "name": "web" }, "spec": spec })).await;
     let endpoints = cluster.until(("", "endpoints", "web"), |_| true).await;
     assert_eq!(endpoints["subsets"].as_array().map(Vec::len), Some(1), "{endpoints:#}");
+    assert!(!endpoints.to_string().contains("portless"), "{endpoints:#}");
     let slices = cluster.until_all("discovery.k8s.io", "endpointslices", |all| !all.is_empty()).await;
     assert_eq!(
         slices[0]["endpoints"][0]["hints"],
@@ -146,5 +149,23 @@ async fn topology_hints_start_once_every_node_has_a_zone() {
         .until_all("discovery.k8s.io", "endpointslices", |all| {
             all.iter().any(|slice| serves(slice, "y") && serves(slice, "z"))
         })
+        .await;
+}
+
+#[tokio::test]
+async fn a_recreated_service_gets_slices_of_its_own() {
+    let cluster = Cluster::start().await;
+    let labels = json!({
+        "kubernetes.io/service-name": "web", "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
+    });
+    let orphan = json!({ "metadata": { "name": "old", "labels": labels }, "addressType": "IPv4" });
+    cluster.create("discovery.k8s.io", "endpointslices", orphan).await;
+    let spec = json!({ "selector": { "app": "web" }, "ports": [{ "port": 80 }] });
+    let service =
+        cluster.create("", "services", json!({ "metadata": { "name": "web" }, "spec": spec })).await;
+    let is_owned =
+        |slice: &Value| slice["metadata"]["ownerReferences"][0]["uid"] == service["metadata"]["uid"];
+    cluster
+        .until_all("discovery.k8s.io", "endpointslices", |all| matches!(all, [one] if is_owned(one)))
         .await;
 }
