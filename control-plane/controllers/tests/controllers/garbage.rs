@@ -86,6 +86,7 @@ async fn a_cluster_scoped_object_that_names_a_namespaced_owner_stays() {
     let owner = map(&cluster, "owner", &[]).await;
     let role = json!({ "metadata": { "name": "owned", "ownerReferences": controlled_by(&owner) } });
     cluster.create("rbac.authorization.k8s.io", "clusterroles", role).await;
+    cluster.until_event("owned", "OwnerRefInvalidNamespace").await;
     let child = map(&cluster, "child", &[(&owner, false)]).await;
     map(&cluster, "grandchild", &[(&child, false)]).await;
     cluster.delete(place("owner"), Propagation::Background).await;
@@ -122,4 +123,48 @@ async fn custom_resources_are_collected_where_their_storage_version_is_not_serve
         .await;
     cluster.delete(place("owner"), Propagation::Background).await;
     cluster.until_gone(place("leaf")).await;
+}
+
+#[tokio::test]
+async fn an_owner_in_another_namespace_counts_as_absent() {
+    let cluster = Cluster::start().await;
+    let (maps, owner) = (cluster.target(place("")).resource, json!({ "metadata": { "name": "owner" } }));
+    let owner = cluster.client.create(&maps, "kube-system", owner).await.unwrap();
+    map(&cluster, "child", &[(&owner, false)]).await;
+    cluster.until_event("child", "OwnerRefInvalidNamespace").await;
+    cluster.until_gone(place("child")).await;
+}
+
+#[tokio::test]
+async fn only_owners_that_were_deleted_with_their_crd_lose_their_dependents() {
+    let cluster = Cluster::start().await;
+    let crd = ("apiextensions.k8s.io", "customresourcedefinitions", "things.example.com");
+    let catch_up = async || {
+        map(&cluster, "lost", &[(&json!({ "metadata": { "name": "x", "uid": "y" } }), false)]).await;
+        cluster.until_gone(place("lost")).await;
+    };
+    cluster.define_things().await;
+    for (name, finalizers) in [("deleted", json!([])), ("held", json!(["example.com/hold"]))] {
+        let metadata = json!({ "name": name, "finalizers": finalizers });
+        let thing = json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata });
+        let owners = controlled_by(&cluster.create("example.com", "things", thing).await);
+        let metadata = json!({ "name": name, "labels": { "app": "guarded" }, "ownerReferences": owners });
+        cluster.create("", "configmaps", json!({ "metadata": metadata })).await;
+    }
+    catch_up().await;
+    // Nothing is collected until the CRD is gone.
+    crate::lost_nodes::guard(&cluster, &["DELETE"], &["configmaps"]).await;
+    cluster.delete(("example.com", "things", "deleted"), Propagation::Background).await;
+    cluster.delete(crd, Propagation::Background).await;
+    cluster.edit(crd, |crd| crd["metadata"]["finalizers"] = json!([])).await;
+    while cluster.client.resource("example.com", "things").is_ok() {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    let webhook = ("admissionregistration.k8s.io", "validatingwebhookconfigurations", "dead");
+    cluster.delete(webhook, Propagation::Background).await;
+    cluster.until_gone(place("deleted")).await;
+    // The graph is rebuilt once its watch has drained.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    catch_up().await;
+    cluster.client.get(&cluster.target(place("held"))).await.unwrap();
 }
