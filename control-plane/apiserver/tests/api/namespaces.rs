@@ -161,3 +161,23 @@ async fn a_refused_deletion_is_reported_and_keeps_nothing_else() {
     server.delete(webhook, json!({})).await.good();
     while events.told().await.0 != "DELETED" {}
 }
+
+#[tokio::test]
+async fn a_pod_that_cannot_be_deleted_keeps_only_the_network_policies() {
+    let (server, path) = (Server::start().await, format!("{NAMESPACES}/shop"));
+    let policies = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies";
+    server.run();
+    server.post(NAMESPACES, json!({ "metadata": { "name": "shop" } })).await.good();
+    while server.get(&format!("{path}/serviceaccounts/default")).await.code == 404 {}
+    let pod =
+        json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
+    server.post(&format!("{path}/pods"), pod).await.good();
+    server.post(&format!("{path}/secrets"), json!({ "metadata": { "name": "s" } })).await.good();
+    server.post(policies, json!({ "metadata": { "name": "n" }, "spec": { "podSelector": {} } })).await.good();
+    webhooks::block_deletion(&server, "p", &format!("{path}/pods/p")).await;
+    let mut events = server.watch(&format!("{NAMESPACES}?watch=1")).await;
+    server.delete(&path, json!({})).await.good();
+    while !events.next().await.unwrap()["object"]["status"].to_string().contains("ContentDeletionFailed") {}
+    assert_eq!(server.get(&format!("{path}/secrets/s")).await.code, 404);
+    server.get(&format!("{policies}/n")).await.good();
+}
