@@ -140,6 +140,7 @@ fn memory_pressure_evicts_those_above_their_request_first() {
         ns.history.saw(name, "Failed", |change| change.pod.phase() == "Failed").at
     });
     assert!(ends[0] <= ends[1], "the pod within its request went first");
+    wait_evicted(&ns, "above", "request is 1Ki, has larger consumption of memory");
     assert_eq!(ns.pod("critical").container("main"), critical.container("main"));
 
     restart(&["eviction-soft=memory.available<1Mi"]);
@@ -158,4 +159,24 @@ fn a_pod_above_its_storage_limit_is_evicted() {
     ns.create_pod("layer", "containers: [{script: head -c 3000000 /dev/zero > /tmp/file; exec sleep 1000000, resources: {limits: {ephemeral-storage: 1Mi}}}]");
     wait_evicted(&ns, "volume", r#"Usage of EmptyDir volume "data" exceeds the limit "1Mi""#);
     wait_evicted(&ns, "layer", "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi");
+}
+
+#[test]
+fn a_pod_above_its_storage_limit_goes_before_those_that_rank_first() {
+    let cluster = small_node(&["eviction-hard=nodefs.available<20%"]);
+    let ns = cluster.namespace("limit-first");
+    let innocent = ns.run_pod("innocent", "containers: [{serve: head -c 100000 /dev/zero > /tmp/file}]");
+    ns.kubectl().ok("create priorityclass high --value 1000");
+    let spec = "
+        priorityClassName: high
+        volumes: [{name: data, emptyDir: {sizeLimit: 1Mi}}]
+        containers: [{volumeMounts: [{name: data, mountPath: /data}]}]";
+    let glutton = ns.run_pod("glutton", spec);
+    // So that the kubelet's first look finds both the limit exceeded and the threshold met.
+    ns.node.end("TERM");
+    let volume = format!("/var/lib/kubelet/pods/{}/volumes/kubernetes.io~empty-dir/data", glutton.uid());
+    leave_free(&ns.node.host.path(&volume), (DISK_MIB << 20) / 10).unwrap();
+    ns.node.start();
+    wait_evicted(&ns, "glutton", "exceeds the limit");
+    assert_eq!(ns.pod("innocent").container("main"), innocent.container("main"));
 }

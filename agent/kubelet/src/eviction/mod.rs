@@ -12,7 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_health::{Area, Check};
-use skiff_kube::Object;
+use skiff_kube::core::Pod;
+use skiff_kube::pod::containers;
+use skiff_kube::{Object, quantity};
+use skiff_stats::PodStats;
 use tokio::time::{Instant, sleep, timeout};
 
 use observe::{Breach, Observer};
@@ -29,6 +32,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this long beyond its grace period it has had its SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The grace period for a hard threshold or a storage limit.
+const IMMEDIATE: Option<i64> = Some(1);
 
 pub(crate) async fn run(context: Arc<Context>, reclaimer: Option<DiskReclaimer>) {
     let (mut observer, mut collector, mut failing) = (Observer::default(), Collector::default(), false);
@@ -77,6 +82,10 @@ async fn synchronize(
     };
     let (resources, mut breach) = observe().await?;
     collector.collect_if_due(context, resources.image_fs.bytes).await;
+    // A pod above its own limit may be all that the node suffers from.
+    if storage_limits::enforce(context).await {
+        return Ok(true);
+    }
     if let Some(Breach { signal, .. }) = breach {
         let message = format!("Attempting to reclaim {}", resource(signal));
         context.recorder.warning(&context.node_reference(), "EvictionThresholdMet", message);
@@ -95,8 +104,10 @@ async fn synchronize(
         }
     }
     match breach {
+        // Reclaiming takes long, and at the kubelet's start the pods may have become known only meanwhile.
+        Some(_) if storage_limits::enforce(context).await => Ok(true),
         Some(breach) => Ok(relieve(context, breach, resources.dedicated_image_fs).await),
-        None => Ok(storage_limits::enforce(context).await),
+        None => Ok(false),
     }
 }
 
@@ -121,16 +132,20 @@ fn resource(signal: Signal) -> &'static str {
     }
 }
 
-/// The pods that can be evicted.
-fn candidates(context: &Context) -> Vec<Arc<PodHandle>> {
+/// The pods that can be evicted with a grace period. One that is being killed already counts if it would end sooner.
+fn candidates(context: &Context, grace: Option<i64>) -> Vec<Arc<PodHandle>> {
     let mut handles = context.pods.active();
-    handles.retain(|handle| !is_critical(&handle.pod()) && handle.state().kill.is_none());
+    let ends_sooner = |kill: &Kill| kill.is_hastened_by(grace);
+    handles
+        .retain(|handle| !is_critical(&handle.pod()) && handle.state().kill.as_ref().is_none_or(ends_sooner));
     handles
 }
 
 /// Evicts the pod that ranks first; says whether there was one.
 async fn relieve(context: &Context, breach: Breach, dedicated_image_fs: bool) -> bool {
-    let handles = candidates(context);
+    let most = context.config.eviction_max_pod_grace_period;
+    let grace = if breach.soft { (most >= 0).then_some(most) } else { IMMEDIATE };
+    let handles = candidates(context, grace);
     let pods: Vec<_> = handles.iter().map(|handle| handle.pod()).collect();
     if pods.is_empty() {
         return false;
@@ -140,15 +155,39 @@ async fn relieve(context: &Context, breach: Breach, dedicated_image_fs: bool) ->
     let stats = summary.map(|summary| summary.pods).unwrap_or_default();
     let Some(first) = rank::first(&pods, &stats, breach.signal, dedicated_image_fs) else { return false };
     let message = format!(
-        "The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
+        "The node was low on resource: {}. Threshold quantity: {}, available: {}. {}",
         resource(breach.signal),
         Threshold::Amount(breach.threshold),
         Threshold::Amount(breach.available),
+        offenders(&pods[first], &stats, breach.signal),
     );
-    let most = context.config.eviction_max_pod_grace_period;
-    let grace = if breach.soft { (most >= 0).then_some(most) } else { Some(1) };
     evict(context, &handles[first], KillCause::NodePressure, breach.signal.name(), message, grace).await;
     true
+}
+
+/// A sentence for each container of a pod that uses more than it requests.
+fn offenders(pod: &Pod, stats: &[PodStats], signal: Signal) -> String {
+    let (own, resource) = (stats.iter().find(|stats| stats.pod_ref.uid == pod.uid()), resource(signal));
+    let sentences = containers(pod).filter_map(|container| {
+        let stats = own?.containers.iter().find(|stats| stats.name == container.name)?;
+        let used = match signal {
+            Signal::MemoryAvailable => stats.memory.as_ref()?.working_set_bytes?,
+            Signal::NodeFsAvailable | Signal::ImageFsAvailable => {
+                stats.rootfs.as_ref()?.used_bytes?.saturating_add(stats.logs.as_ref()?.used_bytes?)
+            }
+            _ => return None,
+        };
+        let request = container.resources.as_ref().and_then(|own| own.requests.as_ref()?.get(resource));
+        (used.cast_signed() > request.map_or(0, quantity::value)).then(|| {
+            format!(
+                "Container {} was using {}, request is {}, has larger consumption of {resource}. ",
+                container.name,
+                Threshold::Amount(used),
+                request.map_or("0", |request| &request.0),
+            )
+        })
+    });
+    sentences.collect()
 }
 
 /// Has a pod fail, and waits until what it used is free.

@@ -5,7 +5,7 @@ use skiff_kube::pod::{containers, limits, spec};
 use skiff_kube::{Object, Quantity, quantity};
 use skiff_stats::{FsStats, PodStats};
 
-use super::{candidates, evict};
+use super::{IMMEDIATE, candidates, evict};
 use crate::context::Context;
 use crate::state::KillCause;
 
@@ -13,7 +13,7 @@ const RESOURCE: &str = "ephemeral-storage";
 
 /// Says whether it has evicted a pod. Only pods with a limit are measured, since that walks their files.
 pub(super) async fn enforce(context: &Context) -> bool {
-    let mut handles = candidates(context);
+    let mut handles = candidates(context, IMMEDIATE);
     handles.retain(|handle| has_limit(&handle.pod()));
     let pods: Vec<_> = handles.iter().map(|handle| handle.pod()).collect();
     if pods.is_empty() {
@@ -23,7 +23,7 @@ pub(super) async fn enforce(context: &Context) -> bool {
     for (handle, pod) in handles.iter().zip(&pods) {
         let stats = summary.pods.iter().find(|stats| stats.pod_ref.uid == pod.uid());
         if let Some((signal, message)) = stats.and_then(|stats| exceeded(pod, stats)) {
-            evict(context, handle, KillCause::StorageLimit, signal, message, Some(1)).await;
+            evict(context, handle, KillCause::StorageLimit, signal, message, IMMEDIATE).await;
             return true;
         }
     }

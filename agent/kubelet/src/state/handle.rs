@@ -98,6 +98,12 @@ pub(crate) enum KillCause {
     Preempted,
 }
 
+impl Kill {
+    pub(crate) fn is_hastened_by(&self, grace: Option<i64>) -> bool {
+        grace.is_some_and(|grace| self.grace.is_none_or(|own| grace < own))
+    }
+}
+
 impl KillCause {
     /// Whether the pod gets the condition `DisruptionTarget`.
     pub(crate) fn is_disruption(self) -> bool {
@@ -144,11 +150,11 @@ impl PodHandle {
         self.notify.notify_one();
     }
 
-    /// Has the pod fail, unless that is decided already.
+    /// Has the pod fail. If that is decided already, only its grace period can get shorter.
     pub(crate) fn kill(&self, kill: Kill) {
-        let mut state = self.state();
-        if state.kill.is_none() {
-            state.kill = Some(kill);
+        let (mut state, grace) = (self.state(), kill.grace);
+        if state.kill.as_ref().is_none_or(|decided| decided.is_hastened_by(grace)) {
+            state.kill.get_or_insert(kill).grace = grace;
             self.wake();
         }
     }
