@@ -1,9 +1,9 @@
 //! Status, restarts, and init, sidecar and ephemeral containers.
 
 use serde_json::json;
-use skiff_testbed::{BUSYBOX, Image, eventually, require, text};
+use skiff_testbed::{BUSYBOX, Image, Pod, eventually, require, text};
 
-use crate::shared::{SHARED, assert_contains, scenario, wait_cleaned_up};
+use crate::shared::{SHARED, Scenario, assert_contains, scenario, wait_cleaned_up};
 
 #[test]
 fn a_running_pod_has_its_whole_status_and_events() {
@@ -111,14 +111,18 @@ fn a_pod_stays_ready_while_an_image_that_the_node_has_replaces_another() {
     ns.wait("box", "is not ready without an image", |pod| !pod.is_ready() && !pod.runs("main"));
 }
 
-#[test]
-fn a_pod_whose_sandbox_dies_gets_a_new_one() {
-    let ns = scenario("sandbox");
-    let pod = ns.run_pod("box", "{}");
+fn kill_sandbox(ns: &Scenario, pod: &Pod) {
     let filter =
         format!(r#"labels."io.kubernetes.pod.uid"=={},labels."io.cri-containerd.kind"==sandbox"#, pod.uid());
     let sandbox = ns.node.ctr(&format!("containers list --quiet '{filter}'")).unwrap();
     ns.node.ctr(&format!("tasks kill --signal KILL {}", sandbox.trim())).unwrap();
+}
+
+#[test]
+fn a_pod_whose_sandbox_dies_gets_a_new_one() {
+    let ns = scenario("sandbox");
+    let pod = ns.run_pod("box", "{}");
+    kill_sandbox(&ns, &pod);
     ns.wait_event("box", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.");
     let pod = ns.wait("box", "runs again", |pod| pod.restarts("main") == 1 && pod.is_ready());
     assert_contains(&ns.exec("box", "ip address show eth0"), &format!("inet {}/", pod.ip()));
@@ -147,6 +151,9 @@ fn init_containers_run_one_by_one_before_the_others() {
     assert_eq!(pod.condition("Initialized")["reason"], "ContainersNotInitialized");
     assert_eq!(pod.condition("Initialized")["message"], "containers with incomplete status: [init1 init2]");
 
+    // A new image does not interrupt it.
+    ns.kubectl().ok(&format!("set image pod/box init1={}/missing:1", SHARED.registry.host()));
+    ns.wait("box", "has seen the image", |pod| pod["status"]["observedGeneration"] == 2);
     ns.node.host.write(&format!("{}/go", ns.host_dir()), "");
     let pod = ns.wait_ready("box");
     ns.wait_log("box", "main", "up");
@@ -195,10 +202,21 @@ fn sidecars_start_in_order_and_stop_last_in_reverse() {
     );
     let pod = ns.run_pod("box", &spec);
     assert!(pod.runs("first") && pod.runs("second"), "{}", pod["status"]);
-    ns.delete_pod("box");
+    kill_sandbox(&ns, &pod);
+    ns.wait("box", "runs again", |pod| pod.restarts("main") == 1 && pod.is_ready());
+
+    // It outlasts the sidecars, which must not wait for it.
+    let script = "until [ $(grep -c 'stop first' /host/journal) = 2 ]; do sleep 0.2; done";
+    let mounts = json!([{"name": "host", "mountPath": "/host"}]);
+    let debug =
+        json!({"name": "debug", "image": BUSYBOX, "command": ["sh", "-c", script], "volumeMounts": mounts});
+    ns.api
+        .patch(&ns.path("pods/box/ephemeralcontainers"), &json!({"spec": {"ephemeralContainers": [debug]}}));
+    ns.wait("box", "is debugged", |pod| pod.runs("debug"));
+    assert_eq!(ns.delete_pod("box").terminated("debug")["exitCode"], 0);
     let expected =
         ["start first", "init", "start second", "start main", "stop main", "stop second", "stop first"];
-    assert_eq!(ns.journal(), expected);
+    assert_eq!(ns.journal(), expected.repeat(2));
     wait_cleaned_up(ns.node, pod.uid());
 }
 
@@ -278,4 +296,44 @@ fn a_critical_pod_preempts_the_holder_of_its_resource() {
     let holder = ns.wait_ended("holder");
     assert_eq!((holder.phase(), text(&holder["status"]["reason"])), ("Failed", "Preempting"));
     assert_eq!(holder.condition("DisruptionTarget")["reason"], "TerminationByKubelet");
+}
+
+#[test]
+fn a_container_does_not_overtake_one_whose_image_is_being_pulled() {
+    let ns = scenario("start-order");
+    let registry = SHARED.registry.host();
+    SHARED.registry.push(&Image::busybox(&format!("{registry}/start-order:1")));
+    let spec = format!(
+        "
+        {}
+        containers:
+        - {{name: broken, image: '{registry}/missing:1'}}
+        - name: proxy
+          image: '{registry}/start-order:1'
+          lifecycle: {{postStart: {{exec: {{command: [sh, -c, echo proxy >> /host/journal]}}}}}}
+          volumeMounts: &mounts [{{name: host, mountPath: /host}}]
+        - {{name: app, serve: echo app >> /host/journal; echo up, volumeMounts: *mounts}}",
+        ns.host_volume()
+    );
+    ns.create_pod("box", &spec);
+    ns.wait_log("box", "app", "up");
+    assert_eq!(ns.journal(), ["proxy", "app"]);
+}
+
+#[test]
+fn a_log_that_cannot_be_removed_keeps_no_other() {
+    let ns = scenario("prune");
+    let image = Image::busybox(&format!("{}/prune:2", SHARED.registry.host()));
+    SHARED.registry.push(&image);
+    let pod = ns.run_pod("box", "{terminationGracePeriodSeconds: 1, containers: [{}, {name: other}]}");
+    let log = |name| ns.node.host.path(&format!("/var/log/pods/{}_box_{}/{name}/0.log", ns.name, pod.uid()));
+    std::fs::remove_file(log("other")).unwrap();
+    std::fs::create_dir(log("other")).unwrap();
+    for name in ["other", "main"] {
+        for (restarts, image) in [(1, image.name()), (2, BUSYBOX)] {
+            ns.kubectl().ok(&format!("set image pod/box {name}={image}"));
+            ns.wait("box", "runs it", |pod| pod.restarts(name) == restarts && pod.runs(name));
+        }
+    }
+    eventually("the oldest log is removed", || require(!log("main").exists(), "it is there"));
 }

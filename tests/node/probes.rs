@@ -246,3 +246,17 @@ fn failing_hooks_are_reported() {
     ns.delete_pod("stop");
     ns.wait_event("stop", "FailedPreStopHook", "PreStopHook failed");
 }
+
+#[test]
+fn an_overdue_hook_goes_on_after_the_signal() {
+    let ns = scenario("overdue-hook");
+    let spec = r#"
+        terminationGracePeriodSeconds: 5
+        containers:
+        - script: "mkfifo /tmp/hook; trap 'sleep 0.3; echo > /tmp/hook; exit 0' TERM; echo up; sleep 1000000 & wait"
+          lifecycle: {preStop: {exec: {command: [cat, /tmp/hook]}}}"#;
+    ns.run_pod("box", spec);
+    ns.wait_log("box", "main", "up");
+    ns.patch("pods/box", "spec: {activeDeadlineSeconds: 1}");
+    assert_eq!(ns.wait_ended("box").terminated("main")["exitCode"], 0);
+}

@@ -99,3 +99,24 @@ fn termination_messages_come_from_the_file_or_the_log() {
     assert_eq!(message("failed"), (21..=100).map(|line| line.to_string() + "\n").collect::<String>());
     assert_eq!(message("succeeded"), "");
 }
+
+#[test]
+fn a_pod_that_stops_after_its_deadline_is_not_ready_has_no_liveness_probe_and_can_be_evicted() {
+    let ns = scenario("past-deadline");
+    let spec = r#"
+        terminationGracePeriodSeconds: 3600
+        volumes: [{name: data, emptyDir: {sizeLimit: 1Mi}}]
+        containers:
+        - script: "trap 'echo TERM' TERM; echo up; while :; do sleep 1000 & wait; done"
+          livenessProbe: {exec: {command: [sh, -c, echo >> /data/probes]}, periodSeconds: 1, timeoutSeconds: 30}
+          volumeMounts: [{name: data, mountPath: /data}]"#;
+    ns.run_pod("box", spec);
+    ns.wait_log("box", "main", "up");
+    ns.patch("pods/box", "spec: {activeDeadlineSeconds: 1}");
+    ns.wait("box", "is not ready", |pod| pod.runs("main") && pod.condition("Ready")["reason"] == "PodFailed");
+    // One may have been under way.
+    let probes = ns.exec("box", ": > /data/probes; sleep 4; cat /data/probes");
+    assert!(probes.len() <= 1, "{probes:?}");
+    ns.exec("box", "head -c 3000000 /dev/zero > /data/file");
+    assert_eq!(ns.wait_ended("box")["status"]["reason"], "DeadlineExceeded");
+}

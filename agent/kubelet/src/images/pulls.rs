@@ -92,6 +92,23 @@ impl Pulls {
         self.pulls.retain(|(container, image), _| keep(container, image));
     }
 
+    pub(crate) fn is_pulling(&self, container: &str) -> bool {
+        self.pulls
+            .iter()
+            .any(|((name, _), pull)| name == container && matches!(pull.state, State::Pulling(_)))
+    }
+
+    /// Begins to get the image of a container whose turn has not come. `ensure` reports how that went.
+    pub(crate) async fn prefetch(&mut self, wanted: &Wanted<'_>) {
+        let key = (wanted.container.to_owned(), wanted.image.to_owned());
+        if !self.pulls.contains_key(&key)
+            && let Ok(image) = self.ensure(wanted).await
+        {
+            self.pulls
+                .insert(key, Pull { state: State::Present(image), backoff: BACKOFF, tried: Vec::new() });
+        }
+    }
+
     /// The image, or why the container has to wait for it. It never waits for a pull: that wakes the worker.
     pub(crate) async fn ensure(&mut self, wanted: &Wanted<'_>) -> Result<pb::Image, Blocked> {
         let (context, name) = (self.context.clone(), wanted.image);

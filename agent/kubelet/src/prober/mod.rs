@@ -5,6 +5,7 @@ mod cause;
 mod http;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -51,6 +52,8 @@ struct Shared {
     /// When the container started.
     since: Instant,
     health: Mutex<Health>,
+    /// Its pod ends, and only readiness still matters.
+    is_terminating: AtomicBool,
 }
 
 impl Prober {
@@ -71,7 +74,15 @@ impl Prober {
             failed: None,
         });
         let since = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
-        let shared = Arc::new(Shared { context, handle, target, reference, since, health });
+        let shared = Arc::new(Shared {
+            context,
+            handle,
+            target,
+            reference,
+            since,
+            health,
+            is_terminating: false.into(),
+        });
         let probes = shared.clone();
         let job = Job::spawn(&shared.handle.notify, async move {
             if !started {
@@ -82,6 +93,10 @@ impl Prober {
             }
         });
         Prober { shared, job }
+    }
+
+    pub(crate) fn stop_liveness_and_startup(&self) {
+        self.shared.is_terminating.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn health(&self) -> Health {
@@ -97,6 +112,12 @@ fn seconds(value: Option<i32>, default: u32) -> Duration {
 
 fn count(value: Option<i32>, default: u32) -> u32 {
     value.filter(|value| *value > 0).map_or(default, i32::unsigned_abs)
+}
+
+/// The first moment from `now` on that is a whole number of periods after `first`.
+fn next_tick(first: Instant, period: Duration, now: Instant) -> Instant {
+    let periods = now.saturating_duration_since(first).as_nanos().div_ceil(period.as_nanos());
+    first + period * u32::try_from(periods).unwrap_or(0)
 }
 
 /// Results in a row.
@@ -132,6 +153,10 @@ impl Shared {
         let first = (self.since + delay).max(Instant::now());
         // Upstream's probes tick from the pod's start, so none that can kill runs in a container's first period.
         let mut next = if kind == Kind::Readiness { first } else { first.max(self.since + period) };
+        // After a restart of the kubelet, the probes of all containers would otherwise run at the same moments.
+        if kind == Kind::Liveness || self.health.lock().ready {
+            next = next.max(next_tick(self.since + delay, period, Instant::now()));
+        }
         let mut early =
             (kind != Kind::Liveness && !self.health.lock().ready && period > EARLY).then_some(first + EARLY);
         let mut streak = Streak::default();
@@ -141,7 +166,7 @@ impl Shared {
             if extra.is_none() {
                 next = (next + period).max(Instant::now());
             }
-            if kind != Kind::Readiness && self.handle.pod().metadata.deletion_timestamp.is_some() {
+            if kind != Kind::Readiness && self.is_terminating.load(Ordering::Relaxed) {
                 return;
             }
             let outcome =
@@ -226,5 +251,13 @@ mod tests {
         let reached =
             [false, false, true, false, false, false, true, true].map(|success| streak.add(&probe, success));
         assert_eq!(reached, [false, false, false, false, false, true, false, true]);
+    }
+
+    #[test]
+    fn a_probe_that_resumes_keeps_the_rhythm_of_its_container() {
+        let start = Instant::now();
+        let at = |second| start + Duration::from_secs(second);
+        let ticks = [0, 3, 27, 130].map(|first| next_tick(at(first), Duration::from_secs(10), at(100)));
+        assert_eq!(ticks, [100, 103, 107, 130].map(at));
     }
 }

@@ -9,6 +9,7 @@ use skiff_kube::core::Pod;
 use skiff_volumes::{PodVolumes, TearDownError};
 
 use super::Worker;
+use super::view::ContainerRecord;
 use crate::job::blocking;
 use crate::logs;
 use crate::spec::container::{log_file, termination_log};
@@ -39,7 +40,27 @@ impl Worker {
         }
     }
 
+    async fn remove_run(&self, pod: &Pod, run: &ContainerRecord) -> Result<(), CleanupError> {
+        if run.sandbox.is_some() {
+            self.context.cri.remove_container(run.id()).await?;
+        }
+        // The name is the runtime's or an old status's; only one of the spec is known to be no path.
+        if crate::state::members(pod).iter().any(|member| member.name() == run.name()) {
+            let config = &self.context.config;
+            let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
+            let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));
+            let message = termination_log(config, &self.handle.uid, run.name(), run.attempt());
+            blocking(move || {
+                logs::remove(&log, &link).and(skiff_files::ignore_not_found(std::fs::remove_file(message)))
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Goes on after an error, and returns one of them.
     async fn try_prune(&mut self, pod: &Pod) -> Result<(), CleanupError> {
+        let mut result = Ok(());
         let (mut runs, mut at) = (HashMap::<String, usize>::new(), 0);
         while let Some(run) = self.view.instances.get(at) {
             let kept = runs.entry(run.name().to_owned()).or_default();
@@ -47,32 +68,20 @@ impl Worker {
                 (*kept, at) = (*kept + 1, at + 1);
                 continue;
             }
-            if run.sandbox.is_some() {
-                self.context.cri.remove_container(run.id()).await?;
+            match self.remove_run(pod, run).await {
+                Ok(()) => drop(self.view.instances.remove(at)),
+                failed => (result, at) = (failed, at + 1),
             }
-            // The name is the runtime's or an old status's; only one of the spec is known to be no path.
-            if crate::state::members(pod).iter().any(|member| member.name() == run.name()) {
-                let config = &self.context.config;
-                let log = logs::pod_dir(config, pod).join(log_file(run.name(), run.attempt()));
-                let link = logs::link(config, pod, run.name(), &run.id().replace('/', ""));
-                let message = termination_log(config, &self.handle.uid, run.name(), run.attempt());
-                blocking(move || {
-                    logs::remove(&log, &link)
-                        .and(skiff_files::ignore_not_found(std::fs::remove_file(message)))
-                })
-                .await?;
-            }
-            self.view.instances.remove(at);
         }
         if !self.view.instances.iter().any(|run| run.is_running() && run.stop.is_some()) {
-            self.stop_sandboxes(1).await?;
+            result = result.and(self.stop_sandboxes(1).await.map_err(Into::into));
         }
         for sandbox in self.view.sandboxes.iter().skip(1) {
             if !self.view.instances.iter().any(|run| run.sandbox.as_ref() == Some(&sandbox.id)) {
-                self.context.cri.remove_sandbox(&sandbox.id).await?;
+                result = result.and(self.context.cri.remove_sandbox(&sandbox.id).await.map_err(Into::into));
             }
         }
-        Ok(())
+        result
     }
 
     /// Releases the cgroup and volumes of a pod that has stopped. Its containers and logs stay until it is
@@ -132,9 +141,10 @@ impl Worker {
             self.volumes = PodVolumes::new(self.context.config.pod_dir(&self.handle.uid));
             self.is_torn_down = true;
         }
+        let mut result = Ok(());
         for sandbox in self.view.sandboxes.iter().filter(|_| everything) {
-            self.context.cri.remove_sandbox(&sandbox.id).await?;
+            result = result.and(self.context.cri.remove_sandbox(&sandbox.id).await);
         }
-        Ok(())
+        Ok(result?)
     }
 }

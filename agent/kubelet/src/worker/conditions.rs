@@ -10,12 +10,15 @@ use crate::state::{ALL_RESTARTING, PodContainer, ResizePending, Role};
 
 /// A message names no more readiness gates than these.
 const MAX_NAMED_GATES: usize = 32;
+pub(super) const GATES_NOT_READY: &str = "ReadinessGatesNotReady";
 
 /// What the conditions follow from, beside the containers' statuses.
 #[derive(Default)]
 pub(super) struct Facts<'a> {
     pub(super) has_sandbox: bool,
     pub(super) initialized: bool,
+    /// It has failed by `activeDeadlineSeconds`, although its containers may still be stopping.
+    pub(super) past_deadline: bool,
     pub(super) resize_pending: Option<&'a ResizePending>,
     /// There while a resize is in progress, with its error.
     pub(super) resizing: Option<Option<&'a str>>,
@@ -61,7 +64,7 @@ pub(super) fn of(
     };
     let containers_ready = match (phase, lacking(|role, status| role == Role::Init || status.ready)) {
         (Some("Succeeded"), _) => (false, "PodCompleted", String::new()),
-        (Some("Failed"), _) => (false, "PodFailed", String::new()),
+        _ if phase == Some("Failed") || facts.past_deadline => (false, "PodFailed", String::new()),
         (_, names) if names.is_empty() => HOLDS,
         (_, names) => (false, "ContainersNotReady", format!("containers with unready status: [{names}]")),
     };
@@ -126,7 +129,7 @@ fn readiness_gates(pod: &Pod) -> Verdict {
         }
     });
     let closed: Vec<_> = closed.take(MAX_NAMED_GATES).collect();
-    if closed.is_empty() { HOLDS } else { (false, "ReadinessGatesNotReady", closed.join(", ")) }
+    if closed.is_empty() { HOLDS } else { (false, GATES_NOT_READY, closed.join(", ")) }
 }
 
 #[cfg(test)]

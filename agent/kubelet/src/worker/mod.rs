@@ -113,6 +113,8 @@ struct Worker {
     pre_stops: HashMap<String, stop::PreStop>,
     /// The postStart hook that runs, with the id of its container. No other container starts meanwhile.
     post_start: Option<(String, Job<Result<(), HookError>>)>,
+    /// There while the containers of a lost sandbox are stopped.
+    vacating: Option<stop::Ending>,
     /// There from the moment when no container is to start again.
     ending: Option<stop::Ending>,
 }
@@ -168,6 +170,7 @@ impl Worker {
             stops: HashMap::new(),
             pre_stops: HashMap::new(),
             post_start: None,
+            vacating: None,
             ending: None,
             context,
             handle,
@@ -206,6 +209,7 @@ impl Worker {
         let state = self.handle.state().clone();
         let (pod, members) = (&*state.pod, &members(&state.pod));
         if self.view.is_known {
+            self.view.complete_lost_init_containers(members);
             self.supervise(pod, members).await;
         }
         if let Err(error) = refreshed {
@@ -234,6 +238,9 @@ impl Worker {
         }
         if is_ended || self.ending.is_some() || plan::has_finished(pod, members, &self.view) {
             return self.end(&state, members).await;
+        }
+        if plan::is_finishing(pod, members, &self.view) {
+            self.probers.values().for_each(Prober::stop_liveness_and_startup);
         }
         self.retry.reset();
         if self.replacement_hold(members).is_none() {

@@ -29,7 +29,7 @@ pub(super) fn will_restart(pod: &Pod, member: &PodContainer<'_>, run: &Container
         return true;
     }
     if member.role == Role::Init && code == 0 {
-        return false;
+        return !run.has_initialized() && restarts_on_failure(pod, member);
     }
     let mut rules =
         member.spec.restart_policy_rules.iter().flatten().filter_map(|rule| rule.exit_codes.as_ref());
@@ -55,16 +55,40 @@ pub(super) fn has_finished(pod: &Pod, members: &[PodContainer<'_>], view: &Runti
     let has_run =
         members.iter().any(|member| member.role != Role::Ephemeral && view.latest(member.name()).is_some());
     (runs_once && has_run && !view.has_ready_sandbox(pod))
-        || with_role(members, Role::Init)
-            .any(|member| last_run(member).is_some_and(|run| !run.has_succeeded()))
+        || with_role(&members[view.passed(members)..], Role::Init)
+            .any(|member| last_run(member).is_some_and(|run| !run.has_initialized()))
         || with_role(members, Role::Regular).all(|member| last_run(member).is_some())
+}
+
+/// Whether the last regular containers are being killed, and none will start again. Sidecars are neither probed for
+/// liveness nor restarted then.
+pub(super) fn is_finishing(pod: &Pod, members: &[PodContainer<'_>], view: &RuntimePodStatus) -> bool {
+    with_role(members, Role::Regular).all(|member| match view.latest(member.name()) {
+        Some(run) if run.has_exited() => !will_restart(pod, member, run),
+        Some(ContainerRecord { stop: Some(stop), .. }) => {
+            let has_rules = member.spec.restart_policy_rules.iter().flatten().next().is_some();
+            !(stop.restart || has_rules || restarts_on_failure(pod, member))
+        }
+        _ => false,
+    })
+}
+
+/// Whether the init containers have begun in the newest sandbox, and are not through.
+fn is_initializing(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> bool {
+    let left = || members[view.passed(members)..].iter().filter(|member| member.is_init());
+    left().any(|member| view.current(member.name()).is_some())
+        && !left().all(|member| view.current(member.name()).is_some_and(|run| run.lets_next_start(member)))
 }
 
 /// The phase of a pod of which something runs or will.
 pub(super) fn live_phase(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> &'static str {
     let has_run =
         |member: &PodContainer<'_>| view.runs(member.name()).any(|run| !run.starting || run.has_exited());
-    if with_role(members, Role::Regular).all(has_run) { "Running" } else { "Pending" }
+    if with_role(members, Role::Regular).all(has_run) && !is_initializing(members, view) {
+        "Running"
+    } else {
+        "Pending"
+    }
 }
 
 /// The phase of a pod of which nothing runs or will.
@@ -81,29 +105,24 @@ pub(super) fn to_start<'a, 'p>(
     view: &RuntimePodStatus,
 ) -> Vec<&'a PodContainer<'p>> {
     // Init containers run once in each sandbox; one that a later container has followed is behind us.
-    let reached = members
-        .iter()
-        .rposition(|member| member.role != Role::Ephemeral && view.current(member.name()).is_some());
+    let (reached, finishing) = (view.passed(members), is_finishing(pod, members, view));
     let (mut due, mut initialized) = (Vec::new(), !view.is_restarting_all());
     for (at, member) in members.iter().enumerate() {
-        let passed = reached.is_some_and(|reached| reached > at);
+        let passed = reached > at;
         let (latest, current) = (view.latest(member.name()), view.current(member.name()));
         let is_due = |run: Option<&ContainerRecord>| {
             run.is_none_or(|run| run.has_exited() && will_restart(pod, member, run))
         };
-        let (starts, done) = match member.role {
-            Role::Ephemeral => (latest.is_none(), true),
+        let starts = match member.role {
+            Role::Ephemeral => latest.is_none(),
             _ if !initialized => continue,
-            Role::Init => (
-                !passed && is_due(current),
-                passed || current.is_some_and(|run| run.has_succeeded() && !is_due(current)),
-            ),
-            Role::Sidecar => {
-                (is_due(latest), passed || current.is_some_and(|run| run.is_running() && run.health.started))
-            }
-            Role::Regular => (is_due(latest), true),
+            Role::Init => !passed && is_due(current),
+            Role::Sidecar => !finishing && is_due(latest),
+            Role::Regular => is_due(latest),
         };
-        initialized &= done;
+        initialized &= !member.is_init()
+            || passed
+            || (!starts && current.is_some_and(|run| run.lets_next_start(member)));
         due.extend(starts.then_some(member));
     }
     due
@@ -114,7 +133,7 @@ pub(super) mod tests {
     use serde_json::{Value, json};
     use skiff_cri::pb;
 
-    use super::super::view::Sandbox;
+    use super::super::view::{Sandbox, Stop};
     use super::*;
     use crate::state::members;
     use crate::testing::pod;
@@ -132,7 +151,10 @@ pub(super) mod tests {
                 exit_code: state.parse().unwrap_or(0),
                 ..Default::default()
             };
-            let exited = state.parse::<i32>().is_ok();
+            if state == "oom" {
+                run.status.reason = "OOMKilled".to_owned();
+            }
+            let exited = state == "oom" || state.parse::<i32>().is_ok();
             run.status.set_state(if exited {
                 pb::ContainerState::ContainerExited
             } else {
@@ -174,6 +196,8 @@ pub(super) mod tests {
             ("", "i", "i", "i"),
             ("i=run", "", "", ""),
             ("i=1", "i", "i", "Failed"),
+            ("i=oom", "i", "i", "Failed"),
+            ("i=oom side=up j=0 a=up b=up", "", "", ""),
             ("i=0", "side", "side", "side"),
             ("i=0 side=run", "", "", ""),
             ("i=0 side=0", "side", "side", "side"),
@@ -224,5 +248,33 @@ pub(super) mod tests {
             [next(&spec, "a=42"), next(&spec, "a=1"), next(&spec, "a=0")],
             ["a", "Failed", "Succeeded"]
         );
+    }
+
+    #[test]
+    fn a_pod_is_pending_while_it_initializes_a_new_sandbox() {
+        let init = json!([{"name": "i"}, {"name": "side", "restartPolicy": "Always"}]);
+        let pod = pod(json!({"initContainers": init, "containers": [{"name": "a"}]}));
+        for (runs, phase) in [
+            ("i=0@old side=1@old a=1@old", "Running"),
+            ("i=run side=1@old a=1@old", "Pending"),
+            ("i=0 side=run a=1@old", "Pending"),
+            ("i=0 side=up a=1@old", "Running"),
+            ("i=0 side=run a=1", "Running"),
+        ] {
+            assert_eq!(live_phase(&members(&pod), &view(runs)), phase, "{runs}");
+        }
+    }
+
+    #[test]
+    fn a_sidecar_is_not_restarted_while_the_last_container_is_killed_for_good() {
+        for (policy, other, starts) in [("Never", "b=0", 0), ("Never", "b=up", 1), ("OnFailure", "b=0", 1)] {
+            let init = json!([{"name": "side", "restartPolicy": "Always"}]);
+            let pod = pod(
+                json!({"restartPolicy": policy, "initContainers": init, "containers": [{"name": "a"}, {"name": "b"}]}),
+            );
+            let mut view = view(&format!("a=up side=1 {other}"));
+            view.instances[0].stop = Some(Stop { message: String::new(), grace: None, restart: false });
+            assert_eq!(to_start(&pod, &members(&pod), &view).len(), starts, "{policy}: {other}");
+        }
     }
 }

@@ -153,10 +153,13 @@ impl Worker {
 
     /// Stops all sandboxes but the newest `keep`, which releases their addresses.
     pub(super) async fn stop_sandboxes(&mut self, keep: usize) -> skiff_cri::Result<()> {
+        let mut result = Ok(());
         for sandbox in self.view.sandboxes.iter_mut().skip(keep).filter(|sandbox| !sandbox.stopped) {
-            self.context.cri.stop_sandbox(&sandbox.id).await?;
-            sandbox.stopped = true;
+            let stopped = self.context.cri.stop_sandbox(&sandbox.id).await;
+            sandbox.stopped = stopped.is_ok();
+            result = result.and(stopped);
         }
+        result?;
         if keep == 0 {
             self.release_addresses();
         }

@@ -63,6 +63,9 @@ struct Batch {
     sandbox: Option<(pb::PodSandboxConfig, String)>,
     /// The pod with its addresses in its status.
     addressed: Option<Pod>,
+    /// An earlier container is at its first attempt to pull an image. Pods rely on the order of first starts: a
+    /// proxy's postStart hook holds the application back.
+    awaits_pull: bool,
 }
 
 impl Worker {
@@ -94,6 +97,7 @@ impl Worker {
                 continue;
             };
             starts.waiting = waiting.or(starts.waiting.take());
+            batch.awaits_pull |= starts.waiting.is_none() && self.pulls.is_pulling(member.name());
             if let Some(delay) = retry {
                 self.wake_in(delay);
             }
@@ -257,6 +261,10 @@ impl Worker {
             handler,
             sources: &self.sources,
         };
+        if batch.awaits_pull && member.role != Role::Ephemeral && self.view.current(name).is_none() {
+            self.pulls.prefetch(&wanted).await;
+            return Err(Blocked::default());
+        }
         let mut volume_images = HashMap::new();
         for mount in member.spec.volume_mounts.iter().flatten() {
             if let Some(Volume::Image { reference, pull_policy }) = self.volumes.volume(&mount.name) {

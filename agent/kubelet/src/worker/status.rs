@@ -117,6 +117,7 @@ impl Worker {
         let facts = Facts {
             has_sandbox: self.view.has_ready_sandbox(pod),
             initialized: report.initialized,
+            past_deadline: state.kill.as_ref().is_some_and(|kill| kill.cause == KillCause::Deadline),
             restarting_all: restart_all::has_rule(members).then(|| self.view.is_restarting_all()),
             resize_pending: state.resize_pending.as_ref().filter(|_| !stopped),
             resizing: is_resizing.then_some(self.resize.error.as_deref()),
@@ -129,10 +130,8 @@ impl Worker {
 
 /// Whether the regular containers may start, or ever have.
 fn is_initialized(members: &[PodContainer<'_>], view: &RuntimePodStatus) -> bool {
-    let is_done = |member: &PodContainer<'_>| match (member.role, view.latest(member.name())) {
-        (Role::Init, run) => run.is_some_and(ContainerRecord::has_succeeded),
-        (Role::Sidecar, run) => run.is_some_and(|run| run.is_running() && run.health.started),
-        _ => true,
+    let is_done = |member: &PodContainer<'_>| {
+        !member.is_init() || view.latest(member.name()).is_some_and(|run| run.lets_next_start(member))
     };
     members.iter().all(is_done)
         || members.iter().any(|member| member.role == Role::Regular && view.latest(member.name()).is_some())
@@ -169,14 +168,17 @@ impl Report<'_> {
 
     /// The state of a container that has never run.
     fn not_started(&self, member: &PodContainer<'_>, waiting: Option<&Waiting>) -> ContainerState {
-        if self.stopped && self.initialized {
+        let first_init = spec(self.pod).init_containers.iter().flatten().next();
+        if self.stopped && (self.initialized || first_init.is_some_and(|first| first.name == member.name())) {
             let (exit_code, reason, message) = (LOST.0, text(LOST.1), text(LOST.2));
             let terminated = ContainerStateTerminated { exit_code, reason, message, ..Default::default() };
             return ContainerState { terminated: Some(terminated), ..Default::default() };
         }
-        let has_init = spec(self.pod).init_containers.iter().flatten().next().is_some();
-        let usual =
-            if has_init && member.role != Role::Ephemeral { "PodInitializing" } else { "ContainerCreating" };
+        let usual = if first_init.is_some() && member.role != Role::Ephemeral {
+            "PodInitializing"
+        } else {
+            "ContainerCreating"
+        };
         waiting_state(waiting.map_or((usual, ""), |waiting| (waiting.reason, &waiting.message)))
     }
 
@@ -286,5 +288,15 @@ mod tests {
                 status.last_state.unwrap().terminated.map(|ended| format!(" after {}", ended.exit_code));
             assert_eq!(now + &before.unwrap_or_default(), expected);
         }
+    }
+
+    #[test]
+    fn of_a_pod_that_ends_before_anything_ran_the_first_init_container_has_failed() {
+        let pod =
+            pod(json!({"initContainers": [{"name": "i"}, {"name": "j"}], "containers": [{"name": "a"}]}));
+        let report = Report { pod: &pod, view: &view(""), runtime: "x", stopped: true, initialized: false };
+        let code =
+            |member: &PodContainer<'_>| Some(report.container(member, None).state?.terminated?.exit_code);
+        assert_eq!(members(&pod).iter().map(code).collect::<Vec<_>>(), [Some(137), None, None]);
     }
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, FutureExt, join_all, pending};
 use skiff_kube::core::{ObjectReference, Pod};
 use skiff_kube::pod::is_terminal;
 use skiff_kube::{Object, core};
@@ -16,6 +16,7 @@ use super::view::{ContainerRecord, Stop};
 use super::{RETRY, Worker, plan};
 use crate::context::Context;
 use crate::job::Job;
+use crate::prober::Prober;
 use crate::prober::action::{self, Target};
 use crate::spec::grace_period;
 use crate::state::{PodContainer, PodState, Role, Stage, is_static};
@@ -27,7 +28,7 @@ const LONG_GRACE: i64 = 60;
 /// After a stop that the runtime has confirmed and not done.
 const STOP_AGAIN: Duration = Duration::from_secs(1);
 
-/// A pod that ends.
+/// The stop of all containers of a pod.
 pub(super) struct Ending {
     /// When its containers are killed.
     deadline: Instant,
@@ -43,7 +44,7 @@ pub(super) struct PreStop(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 struct Stopping {
     target: Target,
     reference: ObjectReference,
-    is_sidecar: bool,
+    role: Role,
     pre_stop: PreStop,
 }
 
@@ -74,7 +75,7 @@ impl Worker {
                         run.stop.as_ref().map_or_else(|| stop_message(run), |stop| stop.message.clone());
                     PreStop::new(self.context.clone(), target.clone(), reference.clone(), message)
                 });
-                Stopping { target, reference, is_sidecar: member.role == Role::Sidecar, pre_stop }
+                Stopping { target, reference, role: member.role, pre_stop }
             }
             // Of an orphan nothing is known.
             None => {
@@ -88,7 +89,7 @@ impl Worker {
                 Stopping {
                     target,
                     reference: pod.reference(),
-                    is_sidecar: false,
+                    role: Role::Regular,
                     pre_stop: PreStop::default(),
                 }
             }
@@ -110,6 +111,12 @@ impl Worker {
                 .any(|member| member.name() == run.name() && plan::restarts_on_failure(pod, member));
             let message = stop_message(run);
             run.stop.get_or_insert(Stop { message, grace: None, restart });
+        }
+        let begun = self.vacating.take();
+        if lost_sandbox && self.view.is_running() {
+            self.stops.clear();
+            self.vacating = Some(self.stop_containers(pod, members, begun, grace_period(pod)));
+            return;
         }
         self.prune_pre_stops();
         let view = &self.view;
@@ -135,12 +142,14 @@ impl Worker {
     pub(super) async fn end(&mut self, state: &PodState, members: &[PodContainer<'_>]) -> ControlFlow<()> {
         let pod = &*state.pod;
         if self.ending.is_none() {
-            self.post_start = None;
+            (self.post_start, self.vacating) = (None, None);
             self.stops.clear();
             self.pulls.retain(|_, _| false);
             self.starts.clear();
         }
-        self.stop_containers(state, members);
+        self.probers.values().for_each(Prober::stop_liveness_and_startup);
+        let begun = self.ending.take();
+        self.ending = Some(self.stop_containers(pod, members, begun, ending_grace(state)));
         if self.view.is_running() {
             self.publish(pod, members, Stage::Running);
             if !state.removed && ending_grace(state) > LONG_GRACE {
@@ -181,10 +190,17 @@ impl Worker {
         self.context.pods.changed.notify_one();
     }
 
-    fn stop_containers(&mut self, state: &PodState, members: &[PodContainer<'_>]) {
+    /// Begins to stop all containers, or goes on with that. They have no more than `grace` seconds from now.
+    fn stop_containers(
+        &mut self,
+        pod: &Pod,
+        members: &[PodContainer<'_>],
+        begun: Option<Ending>,
+        grace: i64,
+    ) -> Ending {
         self.prune_pre_stops();
-        let due = deadline(ending_grace(state));
-        let mut ending = self.ending.take().unwrap_or(Ending { deadline: due, job: None });
+        let due = deadline(grace);
+        let mut ending = begun.unwrap_or(Ending { deadline: due, job: None });
         if due < ending.deadline {
             (ending.deadline, ending.job) = (due, None);
         }
@@ -192,32 +208,36 @@ impl Worker {
         if ending.job.is_none() && self.view.is_running() {
             let mut running: Vec<_> = self.view.instances.iter().filter(|run| run.is_running()).collect();
             running.sort_by_key(|run| members.iter().position(|member| member.name() == run.name()));
-            let all: Vec<_> =
-                running.into_iter().map(|run| self.stopping(&state.pod, members, run)).collect();
+            let all: Vec<_> = running.into_iter().map(|run| self.stopping(pod, members, run)).collect();
             self.pre_stops.extend(all.iter().map(|stop| (stop.target.id.clone(), stop.pre_stop.clone())));
             ending.job = Some(Job::spawn(
                 &self.handle.notify,
                 in_current_span(stop_all(self.context.clone(), all, ending.deadline)),
             ));
         }
-        self.ending = Some(ending);
+        ending
     }
 }
 
-/// Runs all preStop hooks at once. A sidecar is signalled when the containers after it have stopped, or the
-/// time is over.
+/// Runs all preStop hooks at once. A sidecar is signalled when the regular containers and the sidecars after it
+/// have stopped, or the time is over.
 async fn stop_all(context: Arc<Context>, containers: Vec<Stopping>, deadline: Instant) {
     let (context, began) = (&*context, Instant::now());
-    let stopped = &watch::Sender::new(vec![false; containers.len()]);
+    let is_ignored = |container: &Stopping| matches!(container.role, Role::Init | Role::Ephemeral);
+    let stopped = &watch::Sender::new(containers.iter().map(is_ignored).collect::<Vec<_>>());
     let stops = containers.iter().enumerate().map(|(at, container)| async move {
-        container.pre_stop.finish(deadline).await;
-        if container.is_sidecar {
+        let _ = timeout_at(deadline, container.pre_stop.finish()).await;
+        if container.role == Role::Sidecar {
             let mut stopped = stopped.subscribe();
             let _ =
                 timeout_at(deadline, stopped.wait_for(|stopped| stopped[at + 1..].iter().all(|done| *done)))
                     .await;
         }
-        container.signal(context, deadline).await;
+        // An overdue hook lasts as long as its container: the runtime kills a command whose call is dropped.
+        tokio::select! {
+            () = container.signal(context, deadline) => {}
+            () = container.pre_stop.finish().then(|()| pending::<()>()) => {}
+        }
         stopped.send_modify(|stopped| stopped[at] = true);
     });
     join_all(stops).await;
@@ -247,11 +267,11 @@ impl PreStop {
         PreStop(Arc::new(Mutex::new(Some(Box::pin(work)))))
     }
 
-    /// Runs it to its end, or gives it up at the deadline.
-    async fn finish(&self, deadline: Instant) {
+    /// Runs it to its end. If this call is dropped, the next goes on with it.
+    async fn finish(&self) {
         let mut left = self.0.lock().await;
         if let Some(work) = left.as_mut() {
-            let _ = timeout_at(deadline, work).await;
+            work.await;
         }
         *left = None;
     }

@@ -9,6 +9,7 @@ use skiff_cri::pb::{self, ContainerState, PodSandboxState};
 use skiff_kube::core::{self, Pod, PodStatus, ResourceRequirements};
 use skiff_kube::meta::Time;
 
+use super::conditions::GATES_NOT_READY;
 use crate::prober::Health;
 use crate::spec::container::{HASH, hash};
 use crate::spec::{is_host_network, resources};
@@ -107,9 +108,23 @@ impl ContainerRecord {
         self.has_exited() && self.status.exit_code == 0
     }
 
-    /// Whether the container's definition has changed since this run was created.
+    /// Whether an init container has done its work. Its shell can exit with 0 after an OOM kill of a command.
+    pub(super) fn has_initialized(&self) -> bool {
+        self.has_succeeded() && self.status.reason != "OOMKilled"
+    }
+
+    /// Whether this run of an init container or a sidecar has come far enough for the next container.
+    pub(super) fn lets_next_start(&self, member: &PodContainer<'_>) -> bool {
+        match member.role {
+            Role::Sidecar => self.is_running() && self.health.started,
+            _ => self.has_initialized(),
+        }
+    }
+
+    /// Whether this run is to be replaced for a changed definition. An init container runs to its end.
     pub(super) fn is_outdated(&self, member: &PodContainer<'_>) -> bool {
-        member.role != Role::Ephemeral && self.status.annotations.get(HASH) != Some(&hash(member))
+        matches!(member.role, Role::Sidecar | Role::Regular)
+            && self.status.annotations.get(HASH) != Some(&hash(member))
     }
 
     /// What an earlier status says of a run.
@@ -156,6 +171,14 @@ impl ContainerRecord {
     }
 }
 
+/// Whether the node lifecycle controller has overruled the containers' readiness, which is too old to trust then.
+fn was_marked_not_ready(status: &PodStatus) -> bool {
+    let ready = status.conditions.iter().flatten().find(|condition| condition.type_ == "Ready");
+    skiff_kube::conditions::is_true(&status.conditions, "ContainersReady")
+        && ready
+            .is_some_and(|ready| ready.status != "True" && ready.reason.as_deref() != Some(GATES_NOT_READY))
+}
+
 impl RuntimePodStatus {
     /// Starts from the pod's last status, which has what the runtime does not know or has forgotten: readiness,
     /// restart counts, how containers ended.
@@ -184,6 +207,9 @@ impl RuntimePodStatus {
                 run.inherited =
                     run.resources.as_ref().map(|own| resources::inherited(Some(pod_level), Some(own)));
             }
+        }
+        if was_marked_not_ready(status) {
+            instances.iter_mut().for_each(|run| run.health.ready = false);
         }
         if skiff_kube::conditions::is_true(&status.conditions, ALL_RESTARTING) {
             instances.iter_mut().for_each(|run: &mut ContainerRecord| run.superseded = true);
@@ -263,6 +289,36 @@ impl RuntimePodStatus {
         self.is_known = true;
     }
 
+    /// How many of the pod's containers a later one has followed in the newest sandbox.
+    pub(super) fn passed(&self, members: &[PodContainer<'_>]) -> usize {
+        let has_run = |member: &PodContainer<'_>| {
+            member.role != Role::Ephemeral && self.current(member.name()).is_some()
+        };
+        members.iter().rposition(has_run).unwrap_or(0)
+    }
+
+    /// An init container that a later container has followed has completed, even if it was removed from the runtime
+    /// before a status said so.
+    pub(super) fn complete_lost_init_containers(&mut self, members: &[PodContainer<'_>]) {
+        for member in members.iter().take(self.passed(members)).filter(|member| member.role == Role::Init) {
+            let latest = self.latest(member.name());
+            if latest.is_some_and(|run| run.sandbox.is_some() || run.has_succeeded()) {
+                continue;
+            }
+            let attempt = latest.map_or(0, ContainerRecord::attempt);
+            let status = pb::ContainerStatus {
+                metadata: Some(pb::ContainerMetadata { name: member.name().to_owned(), attempt }),
+                state: ContainerState::ContainerExited.into(),
+                reason: "Completed".to_owned(),
+                ..Default::default()
+            };
+            let message =
+                Some("The runtime no longer has the container, and a later one has started".to_owned());
+            self.instances.retain(|run| run.name() != member.name() || run.sandbox.is_some());
+            self.instances.insert(0, ContainerRecord { status, message, ..ContainerRecord::default() });
+        }
+    }
+
     pub(super) fn by_id(&mut self, id: &str) -> Option<&mut ContainerRecord> {
         self.instances.iter_mut().find(|instance| instance.id() == id)
     }
@@ -302,8 +358,10 @@ impl RuntimePodStatus {
 mod tests {
     use serde_json::json;
 
+    use super::super::plan::tests::view;
     use super::*;
-    use crate::testing::object;
+    use crate::state::members;
+    use crate::testing::{object, pod};
 
     #[test]
     fn readiness_outlives_a_restart_and_a_container_that_is_gone_has_failed() {
@@ -315,5 +373,32 @@ mod tests {
         let (kept, gone) = (view.latest("kept").unwrap(), view.latest("gone").unwrap());
         assert!(kept.is_running() && kept.health.ready && kept.status.started_at == 5);
         assert_eq!((gone.has_exited(), gone.status.exit_code, gone.attempt()), (true, 137, 3));
+    }
+
+    #[test]
+    fn readiness_from_before_the_node_was_lost_is_probed_again() {
+        for (ready, reason, kept) in
+            [("True", "", true), ("False", GATES_NOT_READY, true), ("False", "", false)]
+        {
+            let pod: Pod = object(json!({"status": {
+                "conditions": [{"type": "ContainersReady", "status": "True"}, {"type": "Ready", "status": ready, "reason": reason}],
+                "containerStatuses": [{"name": "a", "ready": true, "state": {"running": {}}}],
+            }}));
+            let view = RuntimePodStatus::remembering(&pod.status.unwrap());
+            assert_eq!(view.latest("a").unwrap().health.ready, kept, "{ready} {reason}");
+        }
+    }
+
+    #[test]
+    fn a_lost_init_container_has_completed_only_if_a_later_one_has_started() {
+        let pod = pod(json!({"initContainers": [{"name": "i"}], "containers": [{"name": "a"}]}));
+        for (runs, code) in
+            [("i=run a=up", Some(0)), ("a=up", Some(0)), ("i=run", Some(137)), ("a=1@old", None)]
+        {
+            let mut view = view(runs);
+            view.update(Vec::new(), |id| id == "a");
+            view.complete_lost_init_containers(&members(&pod));
+            assert_eq!(view.latest("i").map(|run| run.status.exit_code), code, "{runs}");
+        }
     }
 }
