@@ -21,8 +21,8 @@ pub(super) struct DaemonSetState<'a> {
     pub(super) pods: HashMap<String, Vec<&'a PodSummary>>,
     pub(super) min_ready_seconds: i64,
     pub(super) now: i64,
-    /// The hash of the DaemonSet's template.
-    pub(super) hash: &'a str,
+    /// The hashes of the revisions that have the DaemonSet's template.
+    pub(super) hashes: Vec<&'a str>,
     /// The generation of that template.
     pub(super) generation: Option<String>,
 }
@@ -33,12 +33,6 @@ pub(super) struct Plan<'a> {
     /// The nodes that need a pod.
     pub(super) create: Vec<&'a str>,
     pub(super) delete: Vec<&'a PodSummary>,
-}
-
-impl Plan<'_> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.create.is_empty() && self.delete.is_empty()
-    }
 }
 
 impl DaemonSetState<'_> {
@@ -56,7 +50,7 @@ impl DaemonSetState<'_> {
 
     /// An upgrade of Kubernetes can give an unchanged template a new revision, and leaves the pods their old hash.
     fn is_updated(&self, pod: &PodSummary) -> bool {
-        pod.cached.label(CONTROLLER_REVISION_HASH) == Some(self.hash)
+        pod.cached.label(CONTROLLER_REVISION_HASH).is_some_and(|hash| self.hashes.contains(&hash))
             || self.generation.is_some()
                 && pod.cached.label(POD_TEMPLATE_GENERATION) == self.generation.as_deref()
     }
@@ -102,12 +96,16 @@ impl DaemonSetState<'_> {
         (first(true), first(false))
     }
 
-    /// The next step of a rolling update that deletes old pods first.
-    pub(super) fn rolling_update(&self, max_unavailable: i64) -> Plan<'_> {
+    /// The next step of a rolling update that deletes old pods first. It passes over those with a `refused` UID.
+    pub(super) fn rolling_update(&self, max_unavailable: i64, refused: &HashSet<&str>) -> Plan<'_> {
         let (mut plan, mut candidates, mut unavailable) = (Plan::default(), Vec::new(), 0);
         for (node, placement) in &self.nodes {
             match self.new_and_old(node) {
                 (None, None) if !placement.should_run && self.pods_on(node).is_empty() => {}
+                (Some(pod), None) | (None, Some(pod)) if refused.contains(pod.uid()) => {
+                    unavailable +=
+                        i64::from(placement.should_run && !(pod.is_active() && self.is_available(pod)));
+                }
                 (Some(new), None) if self.is_available(new) => {}
                 (None, Some(old)) if self.is_available(old) => candidates.push(old),
                 // Deleting an unavailable pod costs no availability.

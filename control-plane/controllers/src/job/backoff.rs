@@ -108,7 +108,7 @@ impl<'a> IndexBackoff<'a> {
                 continue;
             };
             let last = last_failed.entry(index).or_insert(pod);
-            if earlier_failures(last) < earlier_failures(pod) {
+            if (earlier_failures(last), last.finish_time()) < (earlier_failures(pod), pod.finish_time()) {
                 *last = pod;
             }
         }

@@ -58,6 +58,10 @@ impl Controller for OrphanPodController {
             return Ok(None);
         };
         let orphan = orphan.decode()?;
+        // A custom resource may be called Job too.
+        if controller_of(&orphan.metadata).is_some_and(|owner| owner.api_version != "batch/v1") {
+            return Ok(None);
+        }
         let removed = context.modify(&self.pods, &orphan, |pod| {
             if controller_of(&pod.metadata) != controller_of(&orphan.metadata) {
                 return Err(Error::conflict(format!("the controller of pod {key} has changed")));

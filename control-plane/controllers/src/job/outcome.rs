@@ -2,7 +2,7 @@
 //!
 //! Upstream: the `finishedCondition` of `syncJob` in `pkg/controller/job`.
 
-use skiff_kube::api::batch::v1::{Job, JobCondition, JobStatus};
+use skiff_kube::api::batch::v1::{JobCondition, JobStatus};
 use skiff_kube::controller::ReconcileContext;
 use skiff_kube::{conditions, now};
 
@@ -107,7 +107,14 @@ impl Outcome {
         }
     }
 
-    pub(super) fn record_event(&self, context: &ReconcileContext, job: &Job) {
+    pub(super) fn record_events(&self, context: &ReconcileContext, state: &JobState<'_>) {
+        let job = state.job;
+        if self.succeeded
+            && state.spec.completions.is_some_and(|all| state.counts.succeeded() > i64::from(all))
+        {
+            let message = "Too many succeeded pods running after completion count reached";
+            context.warning(job, "TooManySucceededPods", message);
+        }
         match self.succeeded {
             true => context.normal(job, "Completed", "Job completed"),
             false => context.warning(job, &self.reason, &self.message),

@@ -16,6 +16,8 @@ use crate::util::nonzero;
 
 /// Keeps a pod until its Job's status lists it.
 pub(super) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+/// The UIDs that a status lists at a time, which keeps it below 20 kB.
+const MAX_UNCOUNTED_PODS: usize = 500;
 
 pub(super) fn remove_finalizer(pod: &mut Pod) {
     if let Some(finalizers) = &mut pod.metadata.finalizers {
@@ -28,11 +30,23 @@ pub(super) fn remove_finalizer(pod: &mut Pod) {
 struct Counter {
     counted: i64,
     uncounted: BTreeSet<String>,
+    /// Those that the status does not list yet.
+    unlisted: BTreeSet<String>,
 }
 
 impl Counter {
     fn new(counted: Option<i32>, uncounted: Option<Vec<String>>) -> Counter {
-        Counter { counted: counted.unwrap_or(0).into(), uncounted: uncounted.into_iter().flatten().collect() }
+        Counter {
+            counted: counted.unwrap_or(0).into(),
+            uncounted: uncounted.into_iter().flatten().collect(),
+            unlisted: BTreeSet::new(),
+        }
+    }
+
+    fn add(&mut self, pod: &JobPod) {
+        if !self.uncounted.contains(pod.uid()) {
+            self.unlisted.insert(pod.uid().to_owned());
+        }
     }
 
     /// Counts the listed pods whose finalizer is gone.
@@ -43,7 +57,7 @@ impl Counter {
     }
 
     fn total(&self) -> i64 {
-        self.counted + self.uncounted.len() as i64
+        self.counted + (self.uncounted.len() + self.unlisted.len()) as i64
     }
 
     fn to_status(&self) -> (Option<i32>, Option<Vec<String>>) {
@@ -81,7 +95,7 @@ impl PodCounts {
         }
     }
 
-    /// Counts the pods that have lost their finalizer, and lists those that have finished.
+    /// Counts the pods that have lost their finalizer, and adds those that have finished.
     pub(super) fn update(&mut self, spec: &JobSpec, pods: &[JobPod]) {
         let tracked = || pods.iter().filter(|pod| pod.is_tracked());
         let uids = tracked().map(|pod| pod.uid()).collect();
@@ -89,13 +103,13 @@ impl PodCounts {
         self.failed.count_untracked(&uids);
         for pod in tracked() {
             if pod.has_failed(spec) {
-                self.list_as_failed(spec, pod);
+                self.add_failed(spec, pod);
             // A pod that was listed as failed when its deletion began may still succeed.
             } else if pod.has_succeeded()
                 && self.completed_indexes.is_none()
                 && !self.failed.uncounted.contains(pod.uid())
             {
-                self.succeeded.uncounted.insert(pod.uid().to_owned());
+                self.succeeded.add(pod);
             }
         }
         let Some(completed) = &mut self.completed_indexes else { return };
@@ -109,17 +123,34 @@ impl PodCounts {
         }
     }
 
-    /// Lists as failed the pods that a failing Job stops.
+    /// Adds as failed the pods that a failing Job stops.
     pub(super) fn fail_remaining(&mut self, spec: &JobSpec, pods: &[JobPod]) {
         for pod in pods.iter().filter(|pod| pod.is_tracked() && !pod.has_succeeded()) {
-            self.list_as_failed(spec, pod);
+            self.add_failed(spec, pod);
         }
     }
 
-    fn list_as_failed(&mut self, spec: &JobSpec, pod: &JobPod) {
+    fn add_failed(&mut self, spec: &JobSpec, pod: &JobPod) {
         if self.is_in_range(spec, pod) && pod.failure_action(spec) != Action::Ignore {
-            self.failed.uncounted.insert(pod.uid().to_owned());
+            self.failed.add(pod);
         }
+    }
+
+    /// Lists in the status those of these pods that were added, as far as it has room.
+    pub(super) fn list(&mut self, pods: &[&JobPod]) {
+        for pod in pods {
+            if self.succeeded.uncounted.len() + self.failed.uncounted.len() >= MAX_UNCOUNTED_PODS {
+                return;
+            }
+            for counter in [&mut self.succeeded, &mut self.failed] {
+                counter.uncounted.extend(counter.unlisted.take(pod.uid()));
+            }
+        }
+    }
+
+    /// Whether a pod must keep its finalizer until a later status lists it.
+    pub(super) fn is_unlisted(&self, pod: &JobPod) -> bool {
+        self.succeeded.unlisted.contains(pod.uid()) || self.failed.unlisted.contains(pod.uid())
     }
 
     /// False for a pod of an Indexed Job whose index is missing or not below `completions`.
@@ -154,7 +185,7 @@ impl PodCounts {
     }
 
     pub(super) fn has_uncounted(&self) -> bool {
-        !self.succeeded.uncounted.is_empty() || !self.failed.uncounted.is_empty()
+        self.succeeded() > self.succeeded.counted || self.failed() > self.failed.counted
     }
 
     /// A status with these counts and nothing else.

@@ -71,38 +71,48 @@ impl StatefulPodControl<'_> {
     }
 
     pub(super) async fn create_missing_claims(&self, ordinal: u64) -> Result<(), Error> {
+        let mut result = Ok(());
         for template in self.claim_templates() {
-            let key = self.claim_key(template, ordinal);
-            match self.claims.get(&key) {
-                Some(claim) if claim.is_deleting() => {
-                    return Err(Error::conflict(format!("pvc {} is being deleted", key.name)));
-                }
-                Some(_) => continue,
-                None => {}
+            result = result.and(self.create_claim_if_missing(template, ordinal).await);
+        }
+        result
+    }
+
+    async fn create_claim_if_missing(
+        &self,
+        template: &PersistentVolumeClaim,
+        ordinal: u64,
+    ) -> Result<(), Error> {
+        let key = self.claim_key(template, ordinal);
+        match self.claims.get(&key) {
+            Some(claim) if claim.is_deleting() => {
+                return Err(Error::conflict(format!("pvc {} is being deleted", key.name)));
             }
-            let mut claim = PersistentVolumeClaim { status: None, ..template.clone() };
-            (claim.metadata.namespace, claim.metadata.name) = (Some(key.namespace), Some(key.name));
-            if let Some(labels) = &self.spec.selector.match_labels {
-                claim.metadata.labels.get_or_insert_default().extend(labels.clone());
-            }
-            let (name, pod) =
-                (claim.name(), format!("Pod {} in StatefulSet {}", self.pod_name(ordinal), self.set.name()));
-            let created = async {
-                self.claim_allowance.take(claim.encode().len())?;
-                self.context.create(self.claims, &claim).await
-            };
-            match created.await {
-                Ok(_) => self.context.normal(
-                    self.set,
-                    "SuccessfulCreate",
-                    format!("Create Claim {name} {pod} success"),
-                ),
-                Err(error) if error.is_already_exists() => {}
-                Err(error) => {
-                    let message = format!("Create Claim {name} for {pod} failed error: {error}");
-                    self.context.warning(self.set, "FailedCreate", message);
-                    return Err(error);
-                }
+            Some(_) => return Ok(()),
+            None => {}
+        }
+        let mut claim = PersistentVolumeClaim { status: None, ..template.clone() };
+        (claim.metadata.namespace, claim.metadata.name) = (Some(key.namespace), Some(key.name));
+        if let Some(labels) = &self.spec.selector.match_labels {
+            claim.metadata.labels.get_or_insert_default().extend(labels.clone());
+        }
+        let (name, pod) =
+            (claim.name(), format!("Pod {} in StatefulSet {}", self.pod_name(ordinal), self.set.name()));
+        let created = async {
+            self.claim_allowance.take(claim.encode().len())?;
+            self.context.create(self.claims, &claim).await
+        };
+        match created.await {
+            Ok(_) => self.context.normal(
+                self.set,
+                "SuccessfulCreate",
+                format!("Create Claim {name} {pod} success"),
+            ),
+            Err(error) if error.is_already_exists() => {}
+            Err(error) => {
+                let message = format!("Create Claim {name} for {pod} failed error: {error}");
+                self.context.warning(self.set, "FailedCreate", message);
+                return Err(error);
             }
         }
         Ok(())

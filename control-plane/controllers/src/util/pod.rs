@@ -171,6 +171,22 @@ impl PodSummary {
         self.fields.status.container_statuses.iter().flatten().map(|container| container.restart_count).max()
     }
 
+    fn max_sidecar_restarts(&self) -> Option<i32> {
+        // Few pods have to be decoded.
+        self.fields
+            .status
+            .init_container_statuses
+            .iter()
+            .flatten()
+            .find(|status| status.restart_count > 0)?;
+        let pod = self.cached.decode().ok()?;
+        let mut sidecars = pod.spec?.init_containers?;
+        sidecars.retain(|container| container.restart_policy.as_deref() == Some("Always"));
+        let mut statuses = pod.status?.init_container_statuses?;
+        statuses.retain(|status| sidecars.iter().any(|sidecar| sidecar.name == status.name));
+        statuses.iter().map(|status| status.restart_count).max()
+    }
+
     /// One of [`KEPT_ANNOTATIONS`].
     pub(crate) fn annotation(&self, key: &str) -> Option<&str> {
         self.fields.metadata.annotations.as_ref()?.get(key).map(String::as_str)
@@ -192,7 +208,7 @@ impl PodSummary {
             self.annotation(POD_DELETION_COST).and_then(|cost| cost.parse::<i64>().ok()).unwrap_or(0),
             Reverse(colocated),
             self.ready_since().map_or(0, age),
-            Reverse(self.max_restarts().unwrap_or(0)),
+            Reverse((self.max_restarts().unwrap_or(0), self.max_sidecar_restarts().unwrap_or(0))),
             age(self.created()),
             self.uid().to_owned(),
         )

@@ -2,6 +2,8 @@
 //!
 //! Upstream: `controller.RealPodControl` and `slowStartBatch`.
 
+use std::collections::HashSet;
+
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
@@ -23,6 +25,11 @@ const MAX_BATCH_BYTES: usize = 512 << 10;
 /// How many pods of this size are written at a time.
 pub(crate) fn max_batch(pod_bytes: usize) -> usize {
     (MAX_BATCH_BYTES / pod_bytes.max(1)).clamp(1, MAX_BATCH)
+}
+
+/// Whether a write was certainly not carried out, and would be refused again: by a policy or a webhook, say.
+pub(crate) fn is_refusal(error: &Error) -> bool {
+    !error.is_transient() && !error.is_conflict() && !error.is_not_found()
 }
 
 /// Pods in the batches that they are deleted in.
@@ -143,10 +150,24 @@ impl<'a> PodControl<'a> {
 
     /// Deletes the first [`BURST_REPLICAS`] pods; their events requeue the owner for the rest.
     pub(crate) async fn delete(&self, pods: &[&PodSummary]) -> Result<(), Error> {
+        self.delete_noting(pods, &mut HashSet::new()).await
+    }
+
+    /// The same; adds the UID of each pod whose deletion [is refused](is_refusal).
+    pub(crate) async fn delete_noting<'p>(
+        &self,
+        pods: &[&'p PodSummary],
+        refused: &mut HashSet<&'p str>,
+    ) -> Result<(), Error> {
         let mut result = Ok(());
         for batch in batches(&pods[..pods.len().min(BURST_REPLICAS)]) {
-            let deleted = join_all(batch.iter().map(|pod| self.delete_one(pod))).await;
-            result = result.and(deleted.into_iter().collect());
+            let results = join_all(batch.iter().map(|pod| self.delete_one(pod))).await;
+            for (&pod, deleted) in batch.iter().zip(results) {
+                if deleted.as_ref().is_err_and(is_refusal) {
+                    refused.insert(pod.uid());
+                }
+                result = result.and(deleted);
+            }
         }
         result
     }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_apiserver::engine::Propagation;
 
-use crate::cluster::{Cluster, Place, controlled_by, names};
+use crate::cluster::{Cluster, Place, controlled_by, names, pod};
 use crate::jobs::{PLACE, holds, job};
 use crate::node::DONE;
 use crate::troubled_workloads::refuse;
@@ -133,4 +133,84 @@ async fn a_job_that_cannot_be_deleted_keeps_no_other_in_the_history() {
         cluster.until_event("cron", "FailedDelete").await;
     }
     cluster.until_all("batch", "jobs", |jobs| names(jobs) == ["a"]).await;
+}
+
+/// Stores a pod of a Job that has succeeded and is not counted yet.
+async fn store_succeeded(cluster: &Cluster, work: &Value, name: &str) {
+    let template = &work["spec"]["template"];
+    let metadata = json!({
+        "name": name, "namespace": "default", "uid": name, "labels": template["metadata"]["labels"],
+        "ownerReferences": controlled_by(work), "finalizers": ["batch.kubernetes.io/job-tracking"],
+    });
+    let mut pod =
+        json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"] });
+    pod["status"]["phase"] = "Succeeded".into();
+    pod["spec"]["nodeName"] = "n1".into();
+    cluster.store(place(&pod), &pod).await;
+}
+
+#[tokio::test]
+async fn a_status_lists_500_pods_at_a_time_and_counts_them_all() {
+    let cluster = Cluster::idle().await;
+    let work = cluster.create("batch", "jobs", job("i", json!({ "completions": 501 }))).await;
+    let too_many = "size(object.status.?uncountedTerminatedPods.?succeeded.orValue([])) > 500";
+    refuse(&cluster, "UPDATE", "jobs/status", too_many).await;
+    for number in 0..502 {
+        store_succeeded(&cluster, &work, &format!("p{number}")).await;
+    }
+    cluster.manage("a");
+    assert_eq!(cluster.until(PLACE, |job| holds(job, "Complete")).await["status"]["succeeded"], 502);
+    cluster.until_event("work", "TooManySucceededPods").await;
+}
+
+#[tokio::test]
+async fn a_job_that_is_being_deleted_counts_its_pods_and_creates_none() {
+    let (cluster, mut work) = (Cluster::idle().await, job("i", json!({ "completions": 3 })));
+    work["metadata"]["finalizers"] = json!(["example.com/stay"]);
+    let work = cluster.create("batch", "jobs", work).await;
+    store_succeeded(&cluster, &work, "ended").await;
+    cluster.delete(PLACE, Propagation::Background).await;
+    cluster.manage("a");
+    cluster.until(PLACE, |job| job["status"]["succeeded"] == 1).await;
+    assert_eq!(names(&cluster.list("", "pods").await), ["ended"]);
+}
+
+#[tokio::test]
+async fn the_active_jobs_are_those_of_the_status_and_of_a_lost_status_write() {
+    let (cluster, place) = (Cluster::idle().await, ("batch", "cronjobs", "cron"));
+    let cron = create_cron_job(&cluster, json!({ "schedule": "@yearly", "suspend": true })).await;
+    let lost = format!("cron-{}", skiff_kube::now_seconds() / 60);
+    for name in ["copy", &lost, "listed"] {
+        let mut work = job("i", json!({}));
+        work["metadata"] = json!({ "name": name, "ownerReferences": controlled_by(&cron) });
+        if name == "copy" {
+            work["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"] =
+                "2020-01-01T00:00:00Z".into();
+        }
+        cluster.create("batch", "jobs", work).await;
+    }
+    cluster.edit_status(place, |status| status["active"] = json!([{ "name": "listed" }])).await;
+    cluster.manage("a");
+    let cron = cluster.until(place, |cron| cron["status"]["active"][0]["uid"].is_string()).await;
+    let active = cron["status"]["active"].as_array().unwrap();
+    let mut active: Vec<&str> = active.iter().map(|job| job["name"].as_str().unwrap()).collect();
+    active.sort_unstable();
+    assert_eq!(active, [lost.as_str(), "listed"]);
+}
+
+#[tokio::test]
+async fn a_pod_of_a_custom_job_keeps_the_tracking_finalizer() {
+    let cluster = Cluster::start().await;
+    let custom =
+        json!({ "apiVersion": "example.com/v1", "kind": "Job", "name": "a", "uid": "a", "controller": true });
+    for (name, owners) in [("custom", json!([custom])), ("orphan", json!([]))] {
+        let mut tracked = pod(name, "work", "i");
+        tracked["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
+        tracked["metadata"]["ownerReferences"] = owners;
+        cluster.create("", "pods", tracked).await;
+        cluster.until(("", "pods", name), |pod| pod["status"]["phase"] == "Running").await;
+    }
+    let is_tracked = |pod: &Value| pod["metadata"]["finalizers"][0].is_string();
+    let pods = cluster.until_all("", "pods", |pods| !is_tracked(&pods[1])).await;
+    assert!(is_tracked(&pods[0]), "{pods:#?}");
 }

@@ -10,6 +10,7 @@ use crate::node::BROKEN;
 
 const DB: Place<'_> = ("apps", "statefulsets", "db");
 const WEB: Place<'_> = ("apps", "deployments", "web");
+const AGENT: Place<'_> = ("apps", "daemonsets", "agent");
 const CLAIMS: &str = "persistentvolumeclaims";
 
 /// Has admission refuse an operation on a resource where a CEL expression holds.
@@ -260,4 +261,92 @@ async fn an_orphan_that_cannot_be_adopted_holds_up_no_other() {
     }
     cluster.create("apps", "replicasets", workload("web", "i")).await;
     cluster.until(("", "pods", "b"), |pod| pod["metadata"]["ownerReferences"].is_array()).await;
+}
+
+#[tokio::test]
+async fn daemon_pods_that_cannot_be_deleted_stall_no_rolling_update() {
+    let cluster = Cluster::start().await;
+    cluster.add_node("n2").await;
+    cluster.add_node("n3").await;
+    cluster.create(AGENT.0, AGENT.1, workload(AGENT.2, "good")).await;
+    cluster.until(AGENT, |set| set["status"]["numberReady"] == 3).await;
+    refuse(&cluster, "DELETE", "pods", "oldObject.spec.nodeName != 'n3'").await;
+    // One must leave its node, and one is only outdated.
+    let taint = |node: &mut Value| node["spec"]["taints"] = json!([{ "key": "k", "effect": "NoExecute" }]);
+    cluster.edit(("", "nodes", "n1"), taint).await;
+    set_image(&cluster, AGENT, "better").await;
+    cluster.until_all("", "pods", |pods| pods.iter().any(|pod| image(pod) == "better")).await;
+}
+
+#[tokio::test]
+async fn duplicate_revisions_are_merged_without_a_restart() {
+    let (cluster, hash) = (Cluster::start().await, "controller-revision-hash");
+    cluster.create(AGENT.0, AGENT.1, workload(AGENT.2, "good")).await;
+    cluster.until(AGENT, |set| set["status"]["numberReady"] == 1).await;
+    let pods = cluster.list("", "pods").await;
+    let place = ("", "pods", names(&pods)[0]);
+    cluster.edit(place, |pod| pod["metadata"]["labels"]["pod-template-generation"] = "0".into()).await;
+    let mut copy = cluster.list("apps", "controllerrevisions").await.remove(0);
+    copy["metadata"] = json!({ "name": "copy", "labels": { "app": AGENT.2, hash: "copy" } });
+    copy["revision"] = 2.into();
+    cluster.create("apps", "controllerrevisions", copy).await;
+    cluster.until_all("apps", "controllerrevisions", |revisions| names(revisions) == ["copy"]).await;
+    let pod = live_metadata(&cluster, place).await;
+    assert!(pod["labels"][hash] == "copy" && pod["deletionTimestamp"].is_null(), "{pod:#}");
+}
+
+#[tokio::test]
+async fn a_claim_whose_owner_changes_gets_that_of_the_policy_again() {
+    let mut fields = with_claims("Parallel");
+    fields["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] = "Delete".into();
+    let (cluster, claim) = (start(DB, 1, fields).await, ("", CLAIMS, "data-db-0"));
+    let disown = |claim: &mut Value| {
+        claim["metadata"]["ownerReferences"] = json!([]);
+        claim["metadata"]["labels"]["edited"] = "yes".into();
+    };
+    cluster.edit(claim, disown).await;
+    let is_mended =
+        |meta: &Value| meta["labels"]["edited"] == "yes" && meta["ownerReferences"][0]["name"] == "db";
+    cluster.until(claim, |claim| is_mended(&claim["metadata"])).await;
+}
+
+#[tokio::test]
+async fn a_claim_that_is_refused_holds_up_no_other_of_its_pod() {
+    let mut fields = with_claims("Parallel");
+    let logs = json!({ "metadata": { "name": "logs" }, "spec": fields["volumeClaimTemplates"][0]["spec"] });
+    fields["volumeClaimTemplates"].as_array_mut().unwrap().push(logs);
+    let cluster = start(DB, 1, fields).await;
+    refuse(&cluster, "CREATE", CLAIMS, "object.metadata.name == 'data-db-1'").await;
+    change(&cluster, DB, "/replicas", 2).await;
+    cluster.until(("", CLAIMS, "logs-db-1"), |_| true).await;
+}
+
+#[tokio::test]
+async fn a_stateful_set_that_is_being_deleted_still_counts_its_pods() {
+    let cluster = start(DB, 2, json!({})).await;
+    cluster.edit(DB, |set| set["metadata"]["finalizers"] = json!(["example.com/stay"])).await;
+    cluster.delete(DB, Propagation::Foreground).await;
+    cluster.until(DB, |set| set["status"]["replicas"] == 0).await;
+    cluster.until_all("apps", "controllerrevisions", <[Value]>::is_empty).await;
+}
+
+#[tokio::test]
+async fn a_scale_down_takes_the_pods_whose_sidecars_restart() {
+    let (cluster, mut set) = (Cluster::start().await, workload(WEB.2, "i"));
+    set["spec"]["replicas"] = 5.into();
+    let spec = &mut set["spec"]["template"]["spec"];
+    spec["schedulerName"] = "none".into();
+    spec["initContainers"] = json!([{ "name": "init", "image": "i" }, { "name": "side", "image": "i", "restartPolicy": "Always" }]);
+    cluster.create(WEB.0, WEB.1, set).await;
+    let mut pods = cluster.until_all("", "pods", |pods| pods.len() == 5).await;
+    // Among equals, the first would go first.
+    pods.sort_by_key(|pod| pod["metadata"]["uid"].to_string());
+    for (index, pod) in names(&pods).into_iter().enumerate() {
+        let restarted = json!([{ "name": if index == 0 { "init" } else { "side" }, "restartCount": 3 }]);
+        cluster
+            .edit_status(("", "pods", pod), move |status| status["initContainerStatuses"] = restarted.clone())
+            .await;
+    }
+    change(&cluster, WEB, "/replicas", 1).await;
+    assert_eq!(names(&cluster.until_all("", "pods", |pods| pods.len() == 1).await), names(&pods[..1]));
 }
