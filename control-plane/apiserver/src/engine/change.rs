@@ -9,12 +9,12 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 use skiff_apimachinery::limits;
 use skiff_kube::metadata::PartialObjectMetadata;
-use skiff_schema::decode::normalize;
+use skiff_schema::decode::{DecodeError, from_unstructured, normalize};
 use skiff_schema::patch::{self, PatchError};
-use skiff_schema::{Schema, apply};
+use skiff_schema::{FieldValidation, Schema, apply};
 use skiff_store_api::pb::mvccpb::KeyValue;
 
-use super::{RequestContext, Target, metadata, subresource};
+use super::{Engine, RequestContext, Target, metadata, served, subresource};
 use crate::error::{Cause, Error, Result};
 use crate::object;
 use crate::resource::SubresourceKind;
@@ -95,7 +95,16 @@ impl Change {
             Change::Replace(new) => {
                 check_versioned(target, new)?;
                 check_expected(target, live, new)?;
-                return Ok(new.clone());
+                let mut new = new.clone();
+                // Leaving out what the URL says is no change.
+                for field in ["kind", "apiVersion"] {
+                    if let Some(fields) = new.as_object_mut()
+                        && !fields.contains_key(field)
+                    {
+                        fields.insert(field.to_owned(), view[field].clone());
+                    }
+                }
+                return Ok(new);
             }
             Change::Json(patch) => patch::json(&view, patch).map_err(|e| refusal(target, e))?,
             Change::Merge(patch) => patch::merge_owned(view.into_owned(), patch),
@@ -106,13 +115,29 @@ impl Change {
                 return applied(ctx, target, Some(&view), configuration, *force, schema);
             }
         };
-        check_expected(target, live, &patched)?;
-        let normalized = normalize(&mut patched, schema, ctx.validation).map_err(|error| {
-            let cause = Cause::invalid("patch", &self.text(), error);
-            Error::invalid_kind("", "", "", &[cause])
-        })?;
-        normalized.warnings.into_iter().for_each(|warning| ctx.warn(warning));
+        check_patched(target, live, &patched)?;
+        let normalize = if matches!(self, Change::Strategic(_)) { from_unstructured } else { normalize };
+        if patched["metadata"]["managedFields"].as_array().is_some_and(Vec::is_empty) {
+            target.reset_managed_fields(&mut patched)?;
+        }
+        let normalized = normalize(&mut patched, schema, FieldValidation::Warn);
+        let mut unknown = normalized.map_err(|error| self.undecodable(error))?.warnings;
+        if target.resource.custom.is_none() {
+            // Upstream patches Go maps, which it writes in the order of their keys.
+            unknown.sort();
+        }
+        match ctx.validation {
+            FieldValidation::Strict if !unknown.is_empty() => {
+                return Err(self.undecodable(DecodeError::Strict(unknown)));
+            }
+            FieldValidation::Warn => unknown.into_iter().for_each(|warning| ctx.warn(warning)),
+            _ => {}
+        }
         Ok(patched)
+    }
+
+    fn undecodable(&self, error: DecodeError) -> Error {
+        Error::invalid_kind("", "", "", &[Cause::invalid("patch", &self.text(), error)])
     }
 
     /// The patch as quoted in error messages.
@@ -123,6 +148,23 @@ impl Change {
             }
             _ => Value::Null,
         }
+    }
+}
+
+impl Engine {
+    /// The refusal of a patch whose own text has these problems. It also names the unknown fields of the result.
+    pub(crate) async fn strict_refusal(
+        &self,
+        ctx: &RequestContext,
+        target: &Target,
+        patch: &Change,
+        mut problems: Vec<String>,
+    ) -> Result<Error> {
+        let live = served(&target.resource, self.get_shared(target, false).await?.value()?);
+        let lenient = RequestContext { validation: FieldValidation::Warn, ..ctx.dry() };
+        patch.of(&lenient, target, &live, &*target.schema()?)?;
+        problems.extend(lenient.warnings.into_inner());
+        Ok(patch.undecodable(DecodeError::Strict(problems)))
     }
 }
 
@@ -203,6 +245,21 @@ fn check_versioned(target: &Target, new: &Value) -> Result<()> {
 fn check_expected(target: &Target, live: &Value, body: &Value) -> Result<()> {
     let text = |field: &str| object::text(body, field);
     metadata::check_expected(&target.resource, live, text("metadata.uid"), text("metadata.resourceVersion"))
+}
+
+/// The same for the result of a patch, where another UID is an invalid change. On a subresource it stays a conflict,
+/// which is how Skiff's kubelets and controllers learn that an object was recreated.
+fn check_patched(target: &Target, live: &Value, patched: &Value) -> Result<()> {
+    let uid = object::text(patched, "metadata.uid");
+    if target.part.is_some() || uid.is_empty() || uid == object::text(live, "metadata.uid") {
+        return check_expected(target, live, patched);
+    }
+    metadata::check_expected(&target.resource, live, "", object::text(patched, "metadata.resourceVersion"))?;
+    Err(Error::invalid(
+        &target.resource,
+        &target.name,
+        &[Cause::invalid("metadata.uid", &uid.into(), "field is immutable")],
+    ))
 }
 
 fn refusal(target: &Target, error: PatchError) -> Error {

@@ -105,3 +105,22 @@ async fn unknown_fields_are_refused_told_or_dropped() {
     let silent = server.post(&format!("{maps}?fieldValidation=Ignore"), map("b")).await;
     assert!(!silent.headers.contains_key("warning") && silent.good().get("dato").is_none());
 }
+
+#[tokio::test]
+async fn a_body_that_does_not_fit_is_refused_in_the_words_of_its_decoder() {
+    let (server, path) = (Server::start().await, format!("{DEPLOYMENTS}/d"));
+    deployment(&server).await;
+    for (kind, labels, words) in [
+        ("strategic-merge-patch+json", json!("a"), "cannot restore map from string"),
+        ("strategic-merge-patch+json", json!({"a": 1}), "cannot convert int64 to string"),
+        ("strategic-merge-patch+json", json!({"a": true}), "unrecognized type: string"),
+        ("merge-patch+json", json!("a"), "cannot unmarshal string"),
+    ] {
+        let reply = server.patch(&path, kind, &json!({"metadata": {"labels": labels}}).to_string()).await;
+        assert!(reply.bad().2.contains(words), "{}", reply.body);
+    }
+    let headers = ["x-test-certificate: admin", "content-type: application/json"];
+    let reply = server.call("PUT", &path, &headers, "a: b".into()).await;
+    let (_, _, message) = reply.bad();
+    assert!(message.contains("(must be of type Deployment)") && message.ends_with("(613a2062)"), "{message}");
+}

@@ -31,6 +31,24 @@ pub fn normalize(
     schema: &Schema,
     mode: FieldValidation,
 ) -> Result<Normalized, DecodeError> {
+    normalize_as(object, schema, mode, false)
+}
+
+/// [`normalize`] with the errors of upstream's `FromUnstructured`, which reads the result of a strategic merge patch.
+pub fn from_unstructured(
+    object: &mut Value,
+    schema: &Schema,
+    mode: FieldValidation,
+) -> Result<Normalized, DecodeError> {
+    normalize_as(object, schema, mode, true)
+}
+
+fn normalize_as(
+    object: &mut Value,
+    schema: &Schema,
+    mode: FieldValidation,
+    is_converter: bool,
+) -> Result<Normalized, DecodeError> {
     if !object.is_object() {
         let (decoded, warnings) = Document::of(object.take()).decode(schema, mode)?;
         *object = decoded;
@@ -39,6 +57,7 @@ pub fn normalize(
     let input = Meter::object();
     let _ = input.value(object, 0);
     let mut decoder = Decoder::new(&input);
+    decoder.is_converter = is_converter;
     decoder.normalize(object, &schema.root);
     let has_changed = decoder.has_changed;
     Ok(Normalized { warnings: outcome(decoder, None, schema, mode)?, has_changed })

@@ -1,17 +1,18 @@
 //! Decodes JSON and YAML request bodies. Upstream: `k8s.io/apimachinery/pkg/runtime/serializer/json`.
 
 mod in_place;
+mod patch;
 mod scalar;
 pub(crate) mod typed;
 
 use crate::types::Type;
 use crate::{Gvk, Schema};
-pub use in_place::{Normalized, normalize};
+pub use in_place::{Normalized, from_unstructured, normalize};
 use serde_json::Value;
 use skiff_apimachinery::document::Node;
 use skiff_apimachinery::limits::Meter;
 use skiff_apimachinery::yaml::{self, YamlError};
-use typed::{Decoder, FieldProblem};
+use typed::{Decoder, Stage};
 
 /// What is done about fields that are unknown or there twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,6 +54,7 @@ pub enum DecodeError {
 #[derive(Clone, Debug)]
 pub struct Document {
     root: Node,
+    syntax: Syntax,
     /// What YAML says about keys that are there twice; JSON's are still in the tree.
     duplicates: Option<String>,
 }
@@ -68,7 +70,7 @@ impl Document {
     pub fn parse(body: &[u8], syntax: Syntax) -> Result<Self, DecodeError> {
         match syntax {
             Syntax::Json => match parse_json(body) {
-                Ok(root) => Ok(Self { root, duplicates: None }),
+                Ok(root) => Ok(Self { root, syntax, duplicates: None }),
                 Err(error) => {
                     Err(DecodeError::Syntax(format!("couldn't get version/kind; json parse error: {error}")))
                 }
@@ -77,7 +79,7 @@ impl Document {
                 let text = skiff_apimachinery::text::decode(body)
                     .map_err(|error| DecodeError::Syntax(format!("yaml: {error}")))?;
                 let (root, duplicates) = yaml::parse(&text)?;
-                Ok(Self { root, duplicates })
+                Ok(Self { root, syntax, duplicates })
             }
         }
     }
@@ -86,7 +88,7 @@ impl Document {
     pub fn parse_all(text: &str) -> Result<Vec<Self>, DecodeError> {
         let documents = yaml::parse_all(text)?.into_iter();
         let documents = documents.filter(|(root, _)| !matches!(root, Node::Null));
-        Ok(documents.map(|(root, duplicates)| Self { root, duplicates }).collect())
+        Ok(documents.map(|(root, duplicates)| Self { root, syntax: Syntax::Yaml, duplicates }).collect())
     }
 
     /// What the body's `apiVersion` and `kind` say; parts are empty where it says nothing.
@@ -97,6 +99,20 @@ impl Document {
     /// What YAML says about keys that are there twice; patches are YAML.
     pub fn duplicates(&self) -> Option<&str> {
         self.duplicates.as_deref()
+    }
+
+    /// The same as one warning for each key.
+    pub fn duplicate_warnings(&self) -> Vec<String> {
+        split_duplicates(self.duplicates())
+    }
+
+    /// Whether the field at this path is an empty list, which decoding does not tell from an absent one.
+    pub fn has_empty_list(&self, path: &[&str]) -> bool {
+        let found = path.iter().try_fold(&self.root, |node, wanted| match node {
+            Node::Object(fields) => fields.iter().rfind(|(name, _)| name == wanted).map(|(_, node)| node),
+            _ => None,
+        });
+        matches!(found, Some(Node::List(items)) if items.is_empty())
     }
 
     /// The value as it is, for patches; of fields that are there twice the last one.
@@ -119,12 +135,16 @@ impl Document {
             }
             (ty, node) => decoder.value(node, ty),
         };
+        if self.syntax == Syntax::Yaml {
+            // Upstream converts YAML to JSON first, with sorted keys.
+            decoder.problems.sort_by(|one, other| one.1.cmp(&other.1));
+        }
         Ok((value, outcome(decoder, self.duplicates, schema, mode)?))
     }
 
     /// A document of a value that is parsed already. To decode such a value, [`normalize`] is cheaper.
     pub fn of(value: Value) -> Self {
-        Self { root: value.into(), duplicates: None }
+        Self { root: value.into(), syntax: Syntax::Json, duplicates: None }
     }
 }
 
@@ -134,6 +154,11 @@ fn parse_json(body: &[u8]) -> serde_json::Result<Node> {
         Ok(text) => serde_json::from_str(text),
         Err(_) => serde_json::from_slice(body),
     }
+}
+
+/// The lines of YAML's message, without its heading.
+fn split_duplicates(message: Option<&str>) -> Vec<String> {
+    message.unwrap_or_default().lines().skip(1).map(|line| line.trim().to_owned()).collect()
 }
 
 /// The error or the warnings of a decoder that has finished.
@@ -148,11 +173,14 @@ fn outcome(
     }
     let mut problems = decoder.problems;
     if schema.object().is_some_and(|object| !object.typed) {
-        // Upstream prunes custom resources after it parsed them.
-        problems.sort_by_key(|(cause, text)| (*cause == FieldProblem::Unknown).then(|| text.clone()));
+        problems.sort_by_key(|(stage, text)| (*stage, (*stage != Stage::Parsing).then(|| text.clone())));
     }
     let mut problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
-    problems.splice(0..0, duplicates);
+    if mode == FieldValidation::Strict {
+        problems.splice(0..0, duplicates);
+    } else {
+        problems.splice(0..0, split_duplicates(duplicates.as_deref()));
+    }
     match mode {
         FieldValidation::Ignore => Ok(Vec::new()),
         FieldValidation::Strict if !problems.is_empty() => Err(DecodeError::Strict(problems)),

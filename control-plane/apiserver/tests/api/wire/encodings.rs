@@ -79,3 +79,26 @@ async fn openapi_describes_types_and_fields() {
     flate2::read::GzDecoder::new(&*body).read_to_string(&mut inflated).unwrap();
     assert!(serde_json::from_str::<Value>(&inflated).unwrap() == v3);
 }
+
+#[tokio::test]
+async fn json_is_indented_for_curl_and_on_request_but_not_in_a_watch() {
+    let (server, path) = (Server::start().await, "/api/v1/namespaces/default/configmaps");
+    let data = json!({ "k": r#"{"a": [1, \"]\"#.repeat(1000) });
+    server.post(path, json!({ "metadata": { "name": "a" }, "data": data })).await.good();
+    for (rest, agent, is_indented) in [
+        ("/a", "curl/8", true),
+        ("/missing", "Wget", true),
+        ("?pretty=true", "kubectl", true),
+        ("/a", "kubectl", false),
+        ("/a?pretty=false", "curl/8", false),
+        ("?watch=1&timeoutSeconds=1&fieldSelector=metadata.name%3Da", "curl/8", false),
+    ] {
+        let agent = format!("user-agent: {agent}");
+        let response = server.send("GET", &format!("{path}{rest}"), &[ADMIN, &agent], Bytes::new()).await;
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        let value: Value = serde_json::from_slice(&body).unwrap();
+        let wanted = if is_indented { format!("{value:#}") } else { value.to_string() };
+        assert_eq!(String::from_utf8_lossy(&body).trim_end(), wanted, "{rest} {agent}");
+        assert!(value["kind"] != "ConfigMap" || value["data"] == data, "{rest} {agent}");
+    }
+}
