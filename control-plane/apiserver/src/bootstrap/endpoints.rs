@@ -91,6 +91,7 @@ impl ApiServer {
                 loop {
                     let service = self.ensure_kubernetes_service().await;
                     let outcome = self.reconcile_endpoints(family, &peers).await.and(service);
+                    let outcome = outcome.and(self.restore_service_cidr().await);
                     let interval = if outcome.is_ok() { RESYNC_INTERVAL } else { RETRY_INTERVAL };
                     failures.note(outcome);
                     match timeout(interval, leases.next()).await {

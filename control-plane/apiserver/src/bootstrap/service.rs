@@ -26,6 +26,8 @@ impl ApiServer {
         let target = self.target(group, plural, "", "kubernetes")?;
         let stored = self.engine.get(&target, false).await?;
         let stored: ServiceCIDR = serde_json::from_slice(stored.json()).map_err(Error::internal)?;
+        let has_status =
+            stored.status.and_then(|status| status.conditions).is_some_and(|all| !all.is_empty());
         let stored = stored.spec.and_then(|spec| spec.cidrs).unwrap_or_default();
         if stored.len() < cidrs.len() && cidrs.starts_with(&stored) {
             self.engine.update(&ctx, &target, &Change::Merge(json!({ "spec": { "cidrs": cidrs } }))).await?;
@@ -35,6 +37,10 @@ impl ApiServer {
                 stored.join(","),
                 cidrs.join(",")
             );
+        }
+        // Even an update that changes nothing calls webhooks, whose pods may wait for this server.
+        if has_status {
+            return Ok(());
         }
         let change = Change::edit(|network| {
             if network["status"]["conditions"].as_array().is_none_or(Vec::is_empty) {
@@ -47,6 +53,15 @@ impl ApiServer {
             Ok(())
         });
         self.engine.update(&ctx, &target.with_subresource("status"), &change).await.map(drop)
+    }
+
+    /// Creates the default ServiceCIDR again once a deleted one is gone.
+    pub(super) async fn restore_service_cidr(&self) -> Result<()> {
+        let target = self.target("networking.k8s.io", "servicecidrs", "", "kubernetes")?;
+        match self.engine.caches.of(&target.resource)?.get(&target.key()).await? {
+            Some(_) => Ok(()),
+            None => self.ensure_service_cidr().await,
+        }
     }
 
     /// Creates the `kubernetes` Service. As upstream's, it has only the primary family.

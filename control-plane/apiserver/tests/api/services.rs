@@ -153,3 +153,37 @@ async fn a_further_service_cidr_is_allocated_from_and_outlives_its_cluster_ips()
     }
     while events.told().await.0 != "DELETED" {}
 }
+
+#[tokio::test]
+async fn deleting_the_default_service_cidr_moves_new_services_and_it_comes_back() {
+    let (server, cidrs) = (Server::start().await, "/apis/networking.k8s.io/v1/servicecidrs");
+    let mut events = server.watch(&format!("{cidrs}?watch=1&fieldSelector=metadata.name%3Dkubernetes")).await;
+    let (api, default) = (server.api.clone(), format!("{cidrs}/kubernetes"));
+    tokio::spawn(async move { api.run_service_cidr_controller().await });
+    while events.next().await.unwrap()["object"]["metadata"]["finalizers"].is_null() {}
+    server
+        .post(cidrs, json!({ "metadata": { "name": "new" }, "spec": { "cidrs": ["10.44.0.0/29"] } }))
+        .await
+        .good();
+    server.delete(&default, json!({})).await.good();
+    while events.next().await.unwrap()["object"]["status"]["conditions"][0]["reason"] != "Terminating" {}
+    let drawn = server.post(SERVICES, service("a", json!({}))).await.good();
+    assert!(text(&drawn, "/spec/clusterIP").starts_with("10.44.0."), "{drawn}");
+
+    server.patch(&default, "merge-patch+json", r#"{"metadata":{"finalizers":null}}"#).await.good();
+    while events.told().await.0 != "DELETED" {}
+    server.run();
+    assert_eq!(events.told().await.0, "ADDED");
+}
+
+#[tokio::test]
+async fn a_deleted_ip_address_comes_back_while_its_service_exists() {
+    let (server, addresses) = (Server::start().await, "/apis/networking.k8s.io/v1/ipaddresses");
+    server.run();
+    let mut events = server.watch(&format!("{addresses}?watch=1")).await;
+    for _ in 0..2 {
+        server.delete(&format!("{addresses}/10.43.0.1"), json!({})).await.good();
+        while events.told().await.0 != "DELETED" {}
+        assert_eq!(events.told().await, ("ADDED".to_owned(), "10.43.0.1".to_owned()));
+    }
+}

@@ -93,7 +93,10 @@ impl Transaction<'_> {
         if self.dry_run {
             return Ok(network.base());
         }
-        let mut all = vec![network.candidates(MAX_ATTEMPTS)];
+        // Deleting the default ServiceCIDR moves new Services to the others.
+        let default = self.engine.caches.of(&self.allocator.service_cidrs)?.get("kubernetes").await?;
+        let is_retired = default.is_some_and(|default| default.is_deleting());
+        let mut all = vec![if is_retired { Vec::new() } else { network.candidates(MAX_ATTEMPTS) }];
         let first =
             |candidates: &[IpAddr]| candidates.iter().take(FIRST_ATTEMPTS).copied().collect::<Vec<_>>();
         if let Some(address) = self.claim_any(first(&all[0]), requested).await? {

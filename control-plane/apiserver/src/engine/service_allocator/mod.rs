@@ -52,6 +52,8 @@ pub(crate) struct ServiceAllocator {
     addresses: Arc<Resource>,
     /// The `servicecidrs` resource.
     service_cidrs: Arc<Resource>,
+    /// The `services` resource.
+    services: Arc<Resource>,
     /// The `endpoints` resource.
     endpoints: Arc<Resource>,
 }
@@ -69,6 +71,7 @@ impl ServiceAllocator {
             networks,
             addresses,
             service_cidrs: registry.get("networking.k8s.io", "v1", "servicecidrs")?.clone(),
+            services: registry.get("", "v1", "services")?.clone(),
             endpoints: registry.get("", "v1", "endpoints")?.clone(),
         })
     }
