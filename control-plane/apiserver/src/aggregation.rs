@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client_config::WebhookClientConfig;
 use crate::object;
+use crate::resource::Registry;
 use crate::rest::InProcessApi;
 
 /// Where an APIService's requests go.
@@ -27,14 +28,18 @@ pub(crate) struct ApiService {
     pub(crate) group: String,
     pub(crate) version: String,
     /// `groupPriorityMinimum` and `versionPriority`; higher sorts first.
-    priority: (i64, i64),
+    pub(crate) priority: (i64, i64),
     pub(crate) backend: Backend,
     /// The resources in its Service's discovery document; empty until the first check.
     pub(crate) resources: Vec<Value>,
+    /// The same as its Service gave them, where that has only aggregated discovery.
+    pub(crate) aggregated: Option<Vec<Value>>,
     /// The URL of its OpenAPI v3 document, relative to this server.
     pub(crate) document: Option<String>,
     /// The last availability check passed.
     pub(crate) is_available: bool,
+    /// That check has got its resources.
+    pub(crate) is_fresh: bool,
 }
 
 impl ApiService {
@@ -59,7 +64,9 @@ impl ApiService {
             priority: (priority("groupPriorityMinimum"), priority("versionPriority")),
             backend,
             resources: Vec::new(),
+            aggregated: None,
             is_available: is_in_process,
+            is_fresh: is_in_process,
         })
     }
 
@@ -75,6 +82,9 @@ impl ApiService {
 
     /// Its resources in the format of aggregated discovery.
     pub(crate) fn entries(&self) -> Vec<Value> {
+        if let Some(entries) = &self.aggregated {
+            return entries.clone();
+        }
         let is_below = |resource: &&Value| object::text(resource, "name").contains('/');
         let (below, whole): (Vec<&Value>, Vec<&Value>) = self.resources.iter().partition(is_below);
         let kind = |resource: &Value| {
@@ -115,6 +125,29 @@ impl ApiService {
         };
         whole.iter().map(entry).collect()
     }
+}
+
+/// A group and version that this server serves itself.
+pub(crate) struct LocalApi<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) version: &'a str,
+    pub(crate) is_custom: bool,
+    /// As [`ApiService::priority`].
+    pub(crate) priority: (i64, i64),
+}
+
+/// The groups and versions of a registry. Upstream: `apiVersionPriorities`, and the CRD registration controller.
+pub(crate) fn local_apis(registry: &Registry) -> Vec<LocalApi<'_>> {
+    let mut all = Vec::new();
+    for (index, (group, versions)) in (0_i64..).zip(registry.groups()) {
+        for (rank, version) in (1_i64..).zip(versions.into_iter().rev()) {
+            let is_custom =
+                registry.of(group, version).next().is_some_and(|resource| resource.custom.is_some());
+            let priority = if is_custom { (1_000, 100) } else { (18_000 - 100 * index, 15 * rank) };
+            all.push(LocalApi { group, version, is_custom, priority });
+        }
+    }
+    all
 }
 
 /// All aggregated APIs, in discovery order.

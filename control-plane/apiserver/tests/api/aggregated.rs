@@ -71,6 +71,7 @@ fn extension(things: Arc<AtomicUsize>, delete_verb: &str) -> Router {
     };
     Router::new()
         .route(API, get(async move || json_of(&described)))
+        .route(&format!("{API}/moved"), get(async || (StatusCode::FOUND, [("location", THINGS)])))
         .route("/openapi/v3", get(async move || json_of(&documents)))
         .route("/apis/extra.example.com/v1/namespaces/{namespace}/things", any(list))
         .route("/apis/extra.example.com/v1/namespaces/{namespace}/things/a", any(one))
@@ -80,8 +81,11 @@ fn extension(things: Arc<AtomicUsize>, delete_verb: &str) -> Router {
 /// A server that has `things` behind it, checked by `authority` where there is one.
 async fn behind(things: usize, is_checked: bool, delete_verb: &str) -> (Server, Arc<AtomicUsize>) {
     let things = Arc::new(AtomicUsize::new(things));
-    let (address, authority) =
-        program::start(&["extra.default.svc"], extension(things.clone(), delete_verb)).await;
+    (in_front_of(extension(things.clone(), delete_verb), is_checked).await, things)
+}
+
+async fn in_front_of(extension: Router, is_checked: bool) -> Server {
+    let (address, authority) = program::start(&["extra.default.svc"], extension).await;
     let server = Server::start().await;
     server.run();
     let service = json!({
@@ -97,7 +101,7 @@ async fn behind(things: usize, is_checked: bool, delete_verb: &str) -> (Server, 
     .await
     .good();
     until(&server, API, |reply| reply.code == 200).await;
-    (server, things)
+    server
 }
 
 async fn register(server: &Server, port: u16, more: Value) -> Reply {
@@ -234,4 +238,40 @@ async fn other_protocols_pass_through() {
     let mut said = [0; 5];
     stream.read_exact(&mut said).await.unwrap();
     assert_eq!(&said, b"hello");
+}
+
+#[tokio::test]
+async fn a_redirect_is_not_passed_on() {
+    let (server, _) = behind(0, true, "delete").await;
+    let reply = server.get(&format!("{API}/moved")).await;
+    assert_eq!((reply.code, reply.headers.get("location")), (502, None));
+}
+
+#[tokio::test]
+async fn a_backend_may_have_only_aggregated_discovery() {
+    let versions = json!([{ "version": "v1", "resources": [{ "resource": "things" }] }]);
+    let list = json!({ "items": [{ "metadata": { "name": "extra.example.com" }, "versions": versions }] });
+    let extension =
+        Router::new().route(API, get(async || ())).route("/apis", get(async move || json_of(&list)));
+    let server = in_front_of(extension, true).await;
+    let accept = "accept: application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+    let all = server.call("GET", "/apis", &["x-test-certificate: admin", accept], Bytes::new()).await.good();
+    assert_eq!(
+        text(all["items"].as_array().unwrap().last().unwrap(), "/versions/0/resources/0/resource"),
+        "things"
+    );
+}
+
+#[tokio::test]
+async fn discovery_is_in_the_order_of_priorities() {
+    let server = Server::start().await;
+    server.run();
+    let mut other = register(&server, 443, json!({})).await.good();
+    other["metadata"] = json!({ "name": "v2.extra.example.com" });
+    other["spec"]["version"] = json!("v2");
+    other["spec"]["groupPriorityMinimum"] = json!(20_000);
+    server.post(SERVICES, other).await.good();
+    until(&server, "/apis/extra.example.com", |reply| reply.body["versions"][1].is_object()).await;
+    let all = server.get("/apis").await.good();
+    assert_eq!(text(&all, "/groups/1/preferredVersion/groupVersion"), "extra.example.com/v2");
 }

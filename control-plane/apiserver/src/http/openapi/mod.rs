@@ -6,6 +6,7 @@ mod aggregated;
 mod connect;
 mod descriptions;
 mod enums;
+mod version;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl ApiServer {
             }
             ["openapi", "v3"] => {
                 let mut paths = serde_json::Map::new();
-                for (group, versions) in self.registry().groups() {
+                for (group, versions) in self.published().groups() {
                     for version in versions {
                         let path = if group.is_empty() {
                             format!("api/{version}")
@@ -65,8 +66,12 @@ impl ApiServer {
                         paths.insert(api_service.path()[1..].to_owned(), json!({ "serverRelativeURL": url }));
                     }
                 }
+                paths.insert("version".to_owned(), json!({ "serverRelativeURL": "/openapi/v3/version" }));
                 let text = json!({ "paths": paths }).to_string();
                 Ok(with_etag(&parts.headers, json, text.into_bytes()))
+            }
+            ["openapi", "v3", "version"] => {
+                Ok(with_etag(&parts.headers, json, version::document(&self.version).to_string().into_bytes()))
             }
             ["openapi", "v3", "api", version] => self.described("", version, parts),
             ["openapi", "v3", "apis", group, version] => self.described(group, version, parts),
@@ -110,7 +115,7 @@ impl ApiServer {
     }
 
     fn all(&self) -> Value {
-        let registry = self.registry();
+        let registry = self.published();
         let groups = registry.groups();
         let of = |(group, versions): &(&str, Vec<&str>)| {
             versions.iter().flat_map(|version| described(&registry, group, version)).collect::<Vec<_>>()
@@ -121,7 +126,7 @@ impl ApiServer {
     fn document(&self, group: &str, version: &str) -> Result<Arc<Document>> {
         let path = format!("{group}/{version}");
         let build = || {
-            let mut document = openapi::v3(group, version, &described(&self.registry(), group, version));
+            let mut document = openapi::v3(group, version, &described(&self.published(), group, version));
             if group.is_empty() {
                 connect::add(&mut document, &self.registry);
             }
@@ -131,7 +136,7 @@ impl ApiServer {
     }
 
     fn described(&self, group: &str, version: &str, parts: &Parts) -> Result<Response> {
-        if self.registry().of(group, version).next().is_none() {
+        if self.published().of(group, version).next().is_none() {
             return Err(Error::unknown_resource());
         }
         let document = self.document(group, version)?;
