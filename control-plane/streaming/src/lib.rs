@@ -5,6 +5,7 @@
 //! * [`remotecommand`]: exec and attach, translated from `v5.channel.k8s.io` to SPDY.
 //! * [`portforward`]: SPDY tunnelled in a WebSocket.
 //! * [`logs`]: a byte stream as WebSocket messages.
+//! * [`watch`]: watch events as WebSocket messages.
 //! * [`rewrite`]: links and redirects in what a proxy returns.
 //! * [`splice`]: an upgraded connection passed through as bytes.
 //!
@@ -17,6 +18,7 @@ pub mod remotecommand;
 pub mod rewrite;
 pub mod spdy;
 mod splice;
+pub mod watch;
 pub mod websocket;
 
 pub use splice::splice;

@@ -1,7 +1,5 @@
 //! A container's log as WebSocket messages. Upstream: `wsstream.Reader`.
 
-use std::pin::pin;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -10,7 +8,6 @@ use http::{HeaderMap, Response};
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::Io;
-use crate::splice::both_ways;
 use crate::websocket::{self, HandshakeError};
 
 const BINARY: &str = "binary.k8s.io";
@@ -43,27 +40,10 @@ pub fn accept(headers: &HeaderMap) -> Result<(Response<()>, Encoding), Handshake
 
 /// Sends an empty message, then the log, until that ends or the client leaves.
 pub async fn serve<E: Send>(client: impl Io, encoding: Encoding, log: impl Stream<Item = Result<Bytes, E>>) {
-    let (mut sender, mut receiver) = websocket::open(client).await;
     let message = |bytes: Bytes| match encoding {
         Encoding::Binary => Message::Binary(bytes),
         Encoding::Base64 => Message::Text(STANDARD.encode(bytes).into()),
     };
-    let (leave, left) = tokio::sync::oneshot::channel::<()>();
-    let upload = async {
-        receiver.drain().await;
-        drop(leave);
-    };
-    let download = async {
-        let mut log = pin!(log.take_until(left));
-        let mut next = Some(Ok(Bytes::new()));
-        while let Some(piece) = next {
-            let Some(bytes) = piece.ok() else { return sender.close(false).await };
-            if !sender.send(message(bytes)).await {
-                return;
-            }
-            next = log.next().await;
-        }
-        sender.close(true).await;
-    };
-    both_ways(upload, download).await;
+    let pieces = futures::stream::iter([Ok(Bytes::new())]).chain(log);
+    websocket::send_all(client, pieces.map(|piece| piece.ok().map(message))).await;
 }

@@ -1,8 +1,10 @@
 //! The server's side of a WebSocket (RFC 6455). Upstream: k8s.io/streaming/pkg/httpstream/wsstream.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use futures::stream::{SplitSink, SplitStream};
-use futures::{SinkExt, StreamExt};
+use futures::{SinkExt, Stream, StreamExt};
 use http::header::{
     CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION,
     UPGRADE,
@@ -15,6 +17,7 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
 use crate::Io;
+use crate::splice::both_ways;
 
 /// Browsers cannot set `Authorization`, and send a token as a subprotocol with this prefix.
 pub const BEARER_PREFIX: &str = "base64url.bearer.authorization.k8s.io.";
@@ -105,6 +108,27 @@ pub(crate) async fn open<S: Io>(io: S) -> (Sender<S>, Receiver<S>) {
         .max_frame_size(Some(MAX_MESSAGE));
     let (sink, stream) = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await.split();
     (Sender(sink), Receiver(stream))
+}
+
+/// Sends messages until they end or the client leaves. `None` ends the connection with an error.
+pub(crate) async fn send_all(client: impl Io, messages: impl Stream<Item = Option<Message>>) {
+    let (mut sender, mut receiver) = open(client).await;
+    let (leave, left) = tokio::sync::oneshot::channel::<()>();
+    let upload = async {
+        receiver.drain().await;
+        drop(leave);
+    };
+    let download = async {
+        let mut messages = pin!(messages.take_until(left));
+        while let Some(message) = messages.next().await {
+            let Some(message) = message else { return sender.close(false).await };
+            if !sender.send(message).await {
+                return;
+            }
+        }
+        sender.close(true).await;
+    };
+    both_ways(upload, download).await;
 }
 
 impl<S: Io> Sender<S> {

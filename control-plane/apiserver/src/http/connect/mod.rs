@@ -18,6 +18,7 @@ mod route;
 mod session;
 mod streams;
 mod transport;
+mod watch;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -28,6 +29,7 @@ use serde::de::DeserializeOwned;
 use self::options::{PortForwardOptions, ProxyOptions, RemoteCommandOptions};
 pub(super) use self::route::Route;
 pub(super) use self::session::Session;
+pub(super) use self::watch::WatchSocket;
 use super::RequestState;
 use super::metrics::RequestLabels;
 use super::path::Parameters;
