@@ -9,6 +9,7 @@ use std::time::Duration;
 use skiff_apiserver::ApiServer;
 use skiff_apiserver::admission::AdmissionConfig;
 use skiff_apiserver::auth::{AuthenticationConfig, AuthorizationConfig};
+use skiff_apiserver::resource::RuntimeConfig;
 use skiff_apiserver::storage::EncryptionConfig;
 use skiff_control_plane::pki::ServiceKeys;
 
@@ -25,6 +26,8 @@ const ISSUER: &str = "service-account-issuer";
 const MODE: &str = "authorization-mode";
 const KEY_FILE: &str = "service-account-key-file";
 const AUDIENCES: &str = "api-audiences";
+/// Upstream's default; `max-requests-inflight` has the other seats.
+const MAX_MUTATING_REQUESTS_INFLIGHT: usize = 200;
 /// How often `encryption-provider-config-automatic-reload` reads the file.
 const RELOAD_PERIOD: Duration = Duration::from_secs(5);
 
@@ -50,6 +53,11 @@ pub(super) struct ApiServerArgs {
     reloads_encryption_config: bool,
     request_timeout: Option<Duration>,
     prefers_external_ip: bool,
+    max_requests_inflight: Option<u32>,
+    max_mutating_requests_inflight: Option<u32>,
+    runtime_config: RuntimeConfig,
+    peer_ca_file: Option<PathBuf>,
+    strict_transport_security: Vec<String>,
     pub(super) tracing: Option<TracingConfiguration>,
 }
 
@@ -65,6 +73,18 @@ impl ServiceKeyFiles {
     pub(super) fn apply(&self, cluster: ServiceKeys) -> Result<ServiceKeys, String> {
         let keys = cluster.with_files(self.signing.as_deref(), &self.checking, !self.replaces_cluster_keys);
         keys.map_err(|why| format!("--{FLAG}: service account key {why}"))
+    }
+}
+
+fn hsts_directives(arg: &Arg) -> Result<Vec<String>, ArgError> {
+    let directives = value::list(&arg.value);
+    let is_valid = |directive: &String| match directive.strip_prefix("max-age=") {
+        Some(seconds) => seconds.parse::<u64>().is_ok(),
+        None => matches!(directive.as_str(), "includeSubDomains" | "preload"),
+    };
+    match directives.iter().all(is_valid) {
+        true => Ok(directives),
+        false => Err(arg.invalid("expected max-age=SECONDS, includeSubDomains or preload")),
     }
 }
 
@@ -115,6 +135,18 @@ impl ApiServerArgs {
                     Ok(Duration::ZERO) => return Err(arg.invalid("must be greater than zero")),
                     timeout => args.request_timeout = Some(timeout.map_err(|why| arg.invalid(why))?),
                 },
+                "peer-ca-file" => args.peer_ca_file = path(),
+                "runtime-config" => args.take_runtime_config(arg, warnings)?,
+                "strict-transport-security-directives" => {
+                    args.strict_transport_security.extend(hsts_directives(&arg)?)
+                }
+                // Any other value has no effect, as in earlier releases.
+                "max-requests-inflight" if is_seat_count(&arg.value) => {
+                    args.max_requests_inflight = Some(arg.number()?)
+                }
+                "max-mutating-requests-inflight" if is_seat_count(&arg.value) => {
+                    args.max_mutating_requests_inflight = Some(arg.number()?)
+                }
                 "kubelet-preferred-address-types" => {
                     match value::list(&arg.value).iter().find(|kind| kind.ends_with("IP")) {
                         Some(first) => args.prefers_external_ip = first == "ExternalIP",
@@ -147,6 +179,35 @@ impl ApiServerArgs {
         Ok(args)
     }
 
+    /// Takes the entries that can be honoured. The others cause a warning or a refusal.
+    fn take_runtime_config(&mut self, mut arg: Arg, warnings: &mut Vec<String>) -> Result<(), ArgError> {
+        let mut others = value::list(&arg.value);
+        others.retain(|entry| {
+            let (key, is_on) = entry.split_once('=').unwrap_or((entry, "true"));
+            !value::bool(is_on.trim()).is_ok_and(|is_on| self.runtime_config.set(key.trim(), is_on))
+        });
+        arg.value = others.join(",");
+        if others.is_empty() { Ok(()) } else { APISERVER.ignore(&arg, warnings) }
+    }
+
+    /// Reads `peer-ca-file`, which is usually the cluster's and so missing before the first start. Earlier releases
+    /// start with any value.
+    pub(super) fn peer_ca_bundle(&self) -> Option<Vec<u8>> {
+        let path = self.peer_ca_file.as_ref()?;
+        let bundle = std::fs::read(path).ok().filter(|bundle| !bundle.is_empty());
+        if bundle.is_none() {
+            tracing::warn!("--{FLAG} peer-ca-file has no effect: {} is unreadable or empty", path.display());
+        }
+        bundle
+    }
+
+    /// The concurrency limit of API Priority and Fairness.
+    pub(super) fn seats(&self) -> usize {
+        let or = |given: Option<u32>, default| given.map_or(default, |seats| seats as usize);
+        or(self.max_requests_inflight, skiff_apiserver::SEATS - MAX_MUTATING_REQUESTS_INFLIGHT)
+            + or(self.max_mutating_requests_inflight, MAX_MUTATING_REQUESTS_INFLIGHT)
+    }
+
     /// Reads the files that they name.
     ///
     /// # Errors
@@ -155,6 +216,8 @@ impl ApiServerArgs {
         let mut config = skiff_apiserver::Config::default();
         config.request_timeout = self.request_timeout;
         config.prefers_external_ip = self.prefers_external_ip;
+        config.runtime_config = self.runtime_config.clone();
+        config.strict_transport_security.clone_from(&self.strict_transport_security);
         config.log_blocked_for = Some(skiff_telemetry::logging::blocked_for);
         let (enable, disable) = (&self.enable_admission_plugins, &self.disable_admission_plugins);
         config.admission = AdmissionConfig::from_flags(enable, disable, self.admission_config.as_deref())
@@ -196,6 +259,10 @@ impl ApiServerArgs {
             }
         })
     }
+}
+
+fn is_seat_count(value: &str) -> bool {
+    matches!(value.parse::<u32>(), Ok(1..=100_000))
 }
 
 /// An invalid file is only a warning, because releases without tracing start with any.
@@ -285,6 +352,13 @@ mod tests {
             flags.split(' ').map(|flag| flag.replace("ARG", "--kube-apiserver-arg")).collect();
         let Ok(Request::Run(settings)) = Settings::parse_layers(&SERVER, flags, []) else { panic!() };
         ApiServerArgs::read(&settings, &mut Vec::new()).unwrap()
+    }
+
+    #[test]
+    fn the_seats_are_the_sum_of_both_limits() {
+        assert_eq!(read("ARG=max-requests-inflight=0").seats(), 600);
+        assert_eq!(read("ARG=max-requests-inflight=10").seats(), 210);
+        assert_eq!(read("ARG=max-requests-inflight=1 ARG=max-mutating-requests-inflight=2").seats(), 3);
     }
 
     #[test]

@@ -69,6 +69,7 @@ impl ApiServer {
                 supervise("apiservices", || self.run_apiservice_controller()),
                 supervise("flowcontrol", || self.run_flowcontrol_controller()),
                 supervise("kubernetes-service", || self.run_endpoint_reconciler()),
+                supervise("service-ip-repair", || self.engine.run_address_repair()),
                 supervise("authentication", || self.authenticator.run()),
                 supervise("authorization", || self.authorizer.config.run()),
                 supervise("token-keys", || self.tokens.run()),

@@ -78,17 +78,18 @@ impl ListQuery {
     pub fn version(version: &str, matching: &str, limit: usize, after: &str) -> Result<ResourceVersionMatch> {
         let invalid = |cause| Err(Error::invalid_kind("meta.k8s.io", "ListOptions", "", &[cause]));
         let forbidden = |why| invalid(Cause::forbidden("resourceVersionMatch", why));
+        if matching.is_empty() && !after.is_empty() {
+            if matches!(version, "" | "0") {
+                return Ok(ResourceVersionMatch::Newest);
+            }
+            ContinueToken::from_token(after)?;
+            return Err(Error::bad_request("specifying resource version is not allowed when using continue"));
+        }
         let revision = match version {
             "" => None,
             text => Some(parse_version(text)?),
         };
         match (matching, revision) {
-            ("", _) if !after.is_empty() => match revision {
-                None | Some(0) => Ok(ResourceVersionMatch::Newest),
-                Some(_) => {
-                    Err(Error::bad_request("specifying resource version is not allowed when using continue"))
-                }
-            },
             ("", None) => Ok(ResourceVersionMatch::Newest),
             ("", Some(0)) => Ok(ResourceVersionMatch::Any),
             // Legacy semantics: a resourceVersion with a limit means Exact.
@@ -296,12 +297,21 @@ impl Engine {
         if let Some(listed) = self.list_by_index(resource, query).await? {
             return Ok(Some(listed));
         }
-        if query.limit > 0 || !query.after.is_empty() {
+        if query.limit > 0 && query.version != ResourceVersionMatch::Any || !query.after.is_empty() {
             return Ok(None);
         }
         let namespace = namespace(resource, &query.selector);
         let revision = match query.version {
-            ResourceVersionMatch::Any => return self.caches.of(resource)?.objects(namespace).await.map(Some),
+            ResourceVersionMatch::Any => {
+                let (objects, revision) = self.caches.of(resource)?.objects(namespace).await?;
+                // As upstream, the limit is ignored. Only a list that is too large for one page is paginated.
+                let sizes = objects
+                    .iter()
+                    .filter(|object| query.selector.matches(object))
+                    .map(|object| object.bytes());
+                let is_whole = query.limit == 0 || sizes.sum::<usize>() < RESPONSES.size() / PAGE_DIVISOR;
+                return Ok(is_whole.then_some((objects, revision)));
+            }
             ResourceVersionMatch::Exact(_) => return Ok(None),
             ResourceVersionMatch::Newest => None,
             ResourceVersionMatch::NotOlderThan(revision) => Some(revision),

@@ -50,6 +50,15 @@ impl Target {
         Cow::Owned(view)
     }
 
+    /// For an object that was sent with an empty list of managedFields: asks for their reset in the form that decoding
+    /// keeps. Upstream's decoding of custom resources drops the list.
+    pub(crate) fn reset_managed_fields(&self, object: &mut Value) -> Result<()> {
+        if self.part.is_some() || self.resource.custom.is_some() {
+            return Ok(());
+        }
+        object::set(object, "managedFields", Some(json!([{}])))
+    }
+
     pub(super) fn is_scale(&self) -> bool {
         self.part.as_ref().is_some_and(|part| part.part == SubresourceKind::Scale)
     }
@@ -291,7 +300,10 @@ pub(crate) fn check_kind(said: &Gvk, expected: &Gvk) -> Result<()> {
         );
         return Err(Error::bad_request(message));
     }
-    if !said.version.is_empty() && said.api_version() != expected.api_version() {
+    // Upstream: `EvictionREST.AcceptsGroupVersion`.
+    let is_beta_eviction =
+        expected.group == "policy" && expected.kind == "Eviction" && said.api_version() == "policy/v1beta1";
+    if !said.version.is_empty() && said.api_version() != expected.api_version() && !is_beta_eviction {
         let message = format!(
             "the API version in the data ({}) does not match the expected API version ({})",
             said.api_version(),

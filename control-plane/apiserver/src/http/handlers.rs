@@ -7,7 +7,8 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::FutureExt;
-use skiff_schema::decode::Syntax;
+use skiff_schema::FieldValidation;
+use skiff_schema::decode::{Document, Syntax};
 
 use super::encode::{Encoder, Included};
 use super::negotiate::{self, ResponseFormat};
@@ -55,12 +56,12 @@ impl ApiServer {
         let encoder = Encoder { answer, target: call.target.clone(), included };
         match call.verb {
             Verb::Create | Verb::Update | Verb::Patch => {
-                options::write(
-                    asked.ctx,
-                    call.verb,
-                    &asked.parameters,
-                    negotiate::content_type(&asked.parts.headers),
-                )?;
+                let content = negotiate::content_type(&asked.parts.headers);
+                if call.verb == Verb::Patch {
+                    // Before the options: a client falls back from CBOR only after a 415.
+                    PatchType::of(&call.target, content)?;
+                }
+                options::write(asked.ctx, call.verb, &asked.parameters, content)?;
             }
             Verb::List | Verb::DeleteCollection | Verb::Watch => {
                 options::list(&asked.parameters, call.verb == Verb::Watch)?
@@ -79,6 +80,9 @@ impl ApiServer {
     }
 
     async fn get(&self, encoder: &Encoder, parameters: &Parameters) -> Result<Response> {
+        if parameters.is_on("export") {
+            return Err(Error::bad_request("the parameter export is no longer supported"));
+        }
         if encoder.target.resource.builtin() == "ComponentStatus" {
             let status = self.get_component_status(&encoder.target.name).await?;
             return Ok(respond(200, encoder.answer, encoder.object(&status)?));
@@ -137,7 +141,8 @@ impl ApiServer {
             let answer = self.create_non_persisted(target, ctx, object).await?;
             return Ok(respond(201, encoder.answer, encoder.object(&answer)?));
         }
-        if !ctx.dry_run && !matches!(object::text(&object, "metadata.resourceVersion"), "" | "0") {
+        if !ctx.dry_run && matches!(object::text(&object, "metadata.resourceVersion").parse::<u64>(), Ok(1..))
+        {
             // Upstream's storage refuses it, so validation and admission answer first.
             let dry = ctx.dry();
             let tried = Box::pin(self.engine.create(&dry, &target.resource, &target.namespace, object)).await;
@@ -162,10 +167,20 @@ impl ApiServer {
         } else {
             offload::reserve(weight).await?;
         }
-        let change = match verb {
-            Verb::Update => Change::Replace(body::decode(ctx, &content, &text, &*target.schema()?)?),
-            _ => patch(target, ctx, &asked.parameters, &content, &text)?,
+        let mut problems = Vec::new();
+        let inspect = |patch: &Document| match ctx.validation {
+            FieldValidation::Ignore => {}
+            _ if content == JSON_PATCH => problems = patch.json_patch_problems(),
+            _ => problems = patch.merge_patch_problems(),
         };
+        let change = match verb {
+            Verb::Update => Change::Replace(body::replacement(ctx, target, &content, &text)?),
+            _ => patch_inspecting(target, ctx, &asked.parameters, &content, &text, inspect)?,
+        };
+        if ctx.validation == FieldValidation::Strict && !problems.is_empty() {
+            return Err(self.engine.strict_refusal(ctx, target, &change, problems).boxed().await?);
+        }
+        problems.into_iter().for_each(|problem| ctx.warn(problem));
         let (updated, is_new) =
             self.engine.update_persisted(ctx, target, &change, encoder.response_form()).await?;
         Ok(respond(if is_new { 201 } else { 200 }, encoder.answer, encoder.persisted(&updated)?))
@@ -219,22 +234,48 @@ pub(super) fn patch(
     content: &str,
     text: &Bytes,
 ) -> Result<Change> {
+    patch_inspecting(target, ctx, parameters, content, text, |_| ())
+}
+
+/// Parses a patch. `inspect` sees any but an apply configuration before its duplicate fields are lost.
+fn patch_inspecting(
+    target: &Target,
+    ctx: &RequestContext,
+    parameters: &Parameters,
+    content: &str,
+    text: &Bytes,
+    inspect: impl FnOnce(&Document),
+) -> Result<Change> {
+    let parse = || body::document(text, Syntax::Json).inspect(inspect).map(Document::into_value);
     let force = parameters.is_on("force");
-    match content {
-        JSON_PATCH => Ok(Change::Json(body::parse(text, Syntax::Json)?)),
-        MERGE_PATCH => Ok(Change::Merge(body::parse(text, Syntax::Json)?)),
-        STRATEGIC_PATCH if target.resource.custom.is_some() => {
-            let known = [JSON_PATCH, MERGE_PATCH, APPLY].join(", ");
-            Err(Error::unsupported_media_type(&known))
+    Ok(match PatchType::of(target, content)? {
+        PatchType::Json => Change::Json(parse()?),
+        PatchType::Merge => Change::Merge(parse()?),
+        PatchType::Strategic => Change::Strategic(parse()?),
+        PatchType::Apply => {
+            Change::Apply { configuration: body::configuration(ctx, text, &*target.schema()?)?, force }
         }
-        STRATEGIC_PATCH => Ok(Change::Strategic(body::parse(text, Syntax::Json)?)),
-        APPLY => {
-            let configuration = body::configuration(ctx, text, &*target.schema()?)?;
-            Ok(Change::Apply { configuration, force })
-        }
-        _ => {
-            let known = [JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY].join(", ");
-            Err(Error::unsupported_media_type(&known))
+    })
+}
+
+enum PatchType {
+    Json,
+    Merge,
+    Strategic,
+    Apply,
+}
+
+impl PatchType {
+    /// 415 for a media type that the resource does not take.
+    fn of(target: &Target, content: &str) -> Result<PatchType> {
+        let unsupported = |known: &[&str]| Err(Error::unsupported_media_type(&known.join(", ")));
+        match content {
+            JSON_PATCH => Ok(PatchType::Json),
+            MERGE_PATCH => Ok(PatchType::Merge),
+            APPLY => Ok(PatchType::Apply),
+            _ if target.resource.custom.is_some() => unsupported(&[JSON_PATCH, MERGE_PATCH, APPLY]),
+            STRATEGIC_PATCH => Ok(PatchType::Strategic),
+            _ => unsupported(&[JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY]),
         }
     }
 }

@@ -12,7 +12,8 @@ use crate::resource::SubresourceKind;
 pub(super) const JSON: &str = "application/json";
 pub(super) const YAML: &str = "application/yaml";
 pub(super) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-const META_V1: &str = "meta.k8s.io/v1";
+pub(super) const META_V1: &str = "meta.k8s.io/v1";
+pub(super) const META_V1BETA1: &str = "meta.k8s.io/v1beta1";
 /// The supported media types, for error messages.
 pub(super) const SERVED: &str = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
 
@@ -105,16 +106,17 @@ fn clause(clause: &str) -> Option<ResponseFormat> {
         _ => return None,
     };
     let version = match parameter("v") {
-        "v1beta1" => "meta.k8s.io/v1beta1",
-        _ => META_V1,
+        "v1beta1" => Some(META_V1BETA1),
+        "v1" => Some(META_V1),
+        _ => None,
     };
-    let form = match parameter("as") {
-        "" => Representation::Whole,
+    let form = match (parameter("as"), version.filter(|_| parameter("g") == "meta.k8s.io")) {
+        ("", _) if parameter("g").is_empty() && parameter("v").is_empty() => Representation::Whole,
         // Tables have no protobuf encoding.
-        "Table" if media != Media::Protobuf => Representation::Table(version),
-        "PartialObjectMetadata" | "PartialObjectMetadataList"
-            if media != Media::Protobuf || version == META_V1 =>
-        {
+        ("Table", Some(version)) if media != Media::Protobuf => Representation::Table(version),
+        ("PartialObjectMetadata", Some(version)) => Representation::Metadata(version),
+        // That of v1beta1 has other field numbers than any other list.
+        ("PartialObjectMetadataList", Some(version)) if media != Media::Protobuf || version == META_V1 => {
             Representation::Metadata(version)
         }
         _ => return None,

@@ -102,7 +102,7 @@ impl Server {
         Server::on(self.store.clone(), address, None, SEATS, config).await
     }
 
-    async fn on(
+    pub(crate) async fn on(
         store: Arc<dyn Store>,
         reached: &str,
         audit: Option<Audit>,

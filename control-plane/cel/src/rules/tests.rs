@@ -163,3 +163,12 @@ fn cost_is_limited_for_each_call_and_for_the_object() {
          validation rules will be run"
     );
 }
+
+#[test]
+fn rules_on_the_items_of_what_is_no_array_refuse_a_stored_list() {
+    let items = json!({ "type": "integer", "x-kubernetes-validations": [{ "rule": "self > 0" }] });
+    let schema = json!({ "type": "object", "properties": { "a": { "type": "object", "items": items } } });
+    let (rules, stored) = (Rules::read(&schema).unwrap().unwrap(), json!({ "a": [1] }));
+    assert!(rules.check(&stored, Some(&stored))[0].message.starts_with("rule compiler initialization error"));
+    assert_eq!(rules.check(&json!({ "a": {} }), Some(&stored)), []);
+}

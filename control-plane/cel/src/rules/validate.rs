@@ -13,6 +13,8 @@ use crate::fault::Limit;
 use crate::{Budget, Fault, Scope, Value};
 
 const NO_FURTHER: &str = "no further validation rules will be run";
+const UNTYPED: &str =
+    "rule compiler initialization error: failed to convert to declType for CEL validation rules";
 
 /// A rule that failed.
 pub(super) struct Failure<'a> {
@@ -85,6 +87,10 @@ impl<'a> Validator<'a> {
             self.place(below, at.below(value, at.old.and_then(|old| old.get(name)), schema), &path)?;
         }
         if let (Json::Array(items), Some(below)) = (at.value, &place.items) {
+            // Such a list was stored under an earlier schema. Its items have no type that their rules were checked for.
+            if at.schema["type"].as_str().is_some_and(|ty| ty != "array") && !items.is_empty() {
+                return self.report(evaluation_error(at, path, UNTYPED.to_owned()), at, false);
+            }
             let old_items = at.old_items();
             for (index, item) in items.iter().enumerate() {
                 let old = old_items.as_ref().and_then(|old| old.like(item));

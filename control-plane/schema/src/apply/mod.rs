@@ -95,9 +95,14 @@ pub fn track(
     check_limits(live, new)
 }
 
+/// Checks that an object's `metadata.managedFields` can be decoded.
+pub fn check_managers(object: &Value) -> Result<(), ApplyError> {
+    Managers::of(object).map(drop)
+}
+
 fn track_whole(live: Option<&Value>, new: &mut Value, schema: &Schema, writer: &Writer<'_>) {
     let sent = &new["metadata"]["managedFields"];
-    let mut managers = if *sent == json!([{}]) {
+    let mut managers = if *sent == json!([{}]) && writer.subresource.is_empty() {
         Managers::default()
     } else {
         let sent = if writer.subresource.is_empty() {

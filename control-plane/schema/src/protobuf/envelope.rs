@@ -83,7 +83,11 @@ impl Messages<'_> {
                 (gvk.group, gvk.version) = (default.group.clone(), default.version.clone());
             }
         }
-        let schema = self.schemas.get(&gvk.group, &gvk.version, &gvk.kind);
+        let schema = match (gvk.group.as_str(), gvk.version.as_str(), gvk.kind.as_str()) {
+            // The one removed version that is still accepted. Its message is the same.
+            ("policy", "v1beta1", "Eviction") => self.schemas.get("policy", "v1", "Eviction"),
+            (group, version, kind) => self.schemas.get(group, version, kind),
+        };
         let Some(Type::Object(object)) = schema.map(|schema| &schema.root) else {
             return Err(ProtobufError::UnknownKind(gvk));
         };

@@ -2,8 +2,10 @@
 
 mod connections;
 mod encodings;
+mod field_validation;
 mod health;
 mod options;
+mod requests;
 mod tables;
 mod webhooks;
 

@@ -46,7 +46,8 @@ async fn invalid_options_are_refused_with_all_their_causes() {
         ),
     ] {
         let (method, rest) = request.split_once(' ').unwrap();
-        let reply = server.call(method, &format!("{MAPS}{rest}"), &[ADMIN], "".into()).await;
+        let headers = [ADMIN, "content-type: application/merge-patch+json"];
+        let reply = server.call(method, &format!("{MAPS}{rest}"), &headers, "".into()).await;
         let message = format!("{kind}Options.meta.k8s.io \"\" is invalid: {causes}");
         assert_eq!(reply.bad(), (422, "Invalid", message.as_str()), "{request}");
     }
