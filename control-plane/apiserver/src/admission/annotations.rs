@@ -6,7 +6,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 /// The most annotations of one request; later ones are dropped.
-const MAX_ANNOTATIONS: usize = 64;
+const MAX_ANNOTATIONS: usize = 256;
+/// The prefix of the annotations with a webhook's patch, which only the audit level `Request` and above may show.
+pub(crate) const PATCH_ANNOTATION: &str = "patch.webhook.admission.k8s.io/";
 
 tokio::task_local! {
     static ANNOTATIONS: RefCell<BTreeMap<String, String>>;

@@ -2,8 +2,9 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/cel`.
 
+use parking_lot::Mutex;
 use serde_json::Value as Json;
-use skiff_cel::{Ask, Authority, Budget, Expression, Scope, Value};
+use skiff_cel::{Ask, Authority, Budget, Decision, Expression, Scope, Value};
 
 use super::request::VersionedRequest;
 use crate::auth::{Authorizer, AuthorizerAttributes, User};
@@ -14,11 +15,18 @@ use crate::object;
 pub(super) struct CelAuthorizer<'a> {
     authorizer: &'a Authorizer,
     user: &'a User,
+    /// A repeated check gets the same decision, and calls no webhook again.
+    decisions: Mutex<Vec<(Check, Decision)>>,
 }
+
+/// A question, and the namespace and name of the service account that it is about, if any.
+type Check = (Ask, Option<(String, String)>);
+/// The most decisions that are remembered.
+const MAX_DECISIONS: usize = 64;
 
 impl<'a> CelAuthorizer<'a> {
     pub(super) fn new(authorizer: &'a Authorizer, user: &'a User) -> CelAuthorizer<'a> {
-        CelAuthorizer { authorizer, user }
+        CelAuthorizer { authorizer, user, decisions: Mutex::default() }
     }
 
     /// Binds the variables that all admission expressions may use.
@@ -28,7 +36,7 @@ impl<'a> CelAuthorizer<'a> {
             group: target.resource.group.clone(),
             resource: target.resource.plural.clone(),
             subresource: subject.pending.subresource().to_owned(),
-            namespace: target.namespace.clone(),
+            namespace: subject.pending.namespace_name().to_owned(),
             name: target.name.clone(),
             ..Ask::default()
         };
@@ -47,18 +55,31 @@ fn read(json: Option<&Json>) -> Value<'_> {
 
 impl skiff_cel::Authorizer for CelAuthorizer<'_> {
     fn may(&self, ask: &Ask) -> bool {
-        self.allows(self.user, ask)
+        self.decide(None, ask).allowed
     }
 
-    fn service_account_may(&self, namespace: &str, name: &str, ask: &Ask) -> bool {
-        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
-        self.allows(&User::known(&format!("system:serviceaccount:{namespace}:{name}"), groups), ask)
+    fn decide(&self, service_account: Option<&(String, String)>, ask: &Ask) -> Decision {
+        let check = (ask.clone(), service_account.cloned());
+        let mut decisions = self.decisions.lock();
+        if let Some((_, decision)) = decisions.iter().find(|(known, _)| *known == check) {
+            return decision.clone();
+        }
+        let account = service_account.map(|(namespace, name)| {
+            let groups =
+                vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+            User::known(&format!("system:serviceaccount:{namespace}:{name}"), groups)
+        });
+        let decision = self.authorize(account.as_ref().unwrap_or(self.user), ask);
+        if decisions.len() < MAX_DECISIONS {
+            decisions.push((check, decision.clone()));
+        }
+        decision
     }
 }
 
 impl CelAuthorizer<'_> {
-    fn allows(&self, user: &User, ask: &Ask) -> bool {
-        self.authorizer.allows_cached(&AuthorizerAttributes {
+    fn authorize(&self, user: &User, ask: &Ask) -> Decision {
+        let decision = self.authorizer.decide_cached(&AuthorizerAttributes {
             user,
             verb: &ask.verb,
             group: &ask.group,
@@ -68,7 +89,9 @@ impl CelAuthorizer<'_> {
             name: &ask.name,
             path: &ask.path,
             selector: "",
-        })
+        });
+        let error = decision.refusal().map(|refusal| refusal.errors.join("; ")).unwrap_or_default();
+        Decision { allowed: decision.is_allowed(), error, reason: decision.reason() }
     }
 }
 

@@ -59,8 +59,9 @@ pub(crate) fn chain(
 ) -> Result<Chain> {
     let registry = served.borrow().clone();
     let policies = |mutates| Policies::new(&registry, served.subscribe(), authorizer.clone(), mutates);
-    let webhooks =
-        |mutates| Webhooks::new(served.subscribe(), authorizer.clone(), webhook_client.clone(), mutates);
+    let webhooks = |mutates, users| {
+        Webhooks::new(served.subscribe(), authorizer.clone(), webhook_client.clone(), mutates, users)
+    };
     let namespaces = || Getter::new(&registry, "", "namespaces");
     let nodes = || Getter::new(&registry, "", "nodes");
     let (mut builtin, mut dynamic) = (Vec::new(), Vec::new());
@@ -105,9 +106,13 @@ pub(crate) fn chain(
             Plugin::NodeDeclaredFeatureValidator => Box::new(NodeDeclaredFeatureValidator(nodes()?)),
             Plugin::PodResizeValidator => Box::new(PodResizeValidator(nodes()?)),
             Plugin::MutatingAdmissionPolicy => Box::new(policies(true)?),
-            Plugin::MutatingAdmissionWebhook => Box::new(webhooks(true)?),
+            Plugin::MutatingAdmissionWebhook => {
+                Box::new(webhooks(true, config.mutating_webhook_users.clone())?)
+            }
             Plugin::ValidatingAdmissionPolicy => Box::new(policies(false)?),
-            Plugin::ValidatingAdmissionWebhook => Box::new(webhooks(false)?),
+            Plugin::ValidatingAdmissionWebhook => {
+                Box::new(webhooks(false, config.validating_webhook_users.clone())?)
+            }
             Plugin::ResourceQuota => Box::new(ResourceQuota::new(&registry)?.with(config.quota.clone())),
             Plugin::AlwaysDeny => Box::new(AlwaysDeny),
             // `SigningRequests` has these.
@@ -173,6 +178,19 @@ impl Chain {
             for plugin in plugins {
                 plugin.validate(listers, attributes).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Both phases for a resource that is not stored, on which the built-in plugins have no say.
+    pub(crate) async fn admit_virtual(
+        &self,
+        listers: &dyn Listers,
+        mut attrs: MutableAttributes<'_>,
+    ) -> Result<()> {
+        admit_all(&self.dynamic, listers, &mut attrs).await?;
+        for plugin in &self.dynamic {
+            plugin.validate(listers, attrs.attributes()).await?;
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 pub use admission_policy::Policies;
-pub(crate) use annotations::annotated;
+pub(crate) use annotations::{PATCH_ANNOTATION, annotated};
 pub use attributes::Attributes;
 pub use certificates::SigningRequests;
 pub(crate) use chain::{Chain, chain};

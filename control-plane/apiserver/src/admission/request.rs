@@ -6,11 +6,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
+use skiff_schema::apply;
 
 use super::{Operation, verb};
 use crate::cache::Caches;
 use crate::error::Result;
 use crate::lister::Listers;
+use crate::object;
 use crate::request::{RequestContext, Target};
 use crate::resource::{Connector, Registry, Resource};
 use crate::scheme::normalize;
@@ -18,6 +20,8 @@ use crate::scheme::normalize;
 /// Why a mutation is not allowed.
 type Rejection = &'static str;
 const CHANGES_IDENTITY: Rejection = "may not change the object's name, namespace or UID";
+const INVALID_MANAGERS: &str = ".metadata.managedFields was in an invalid state after admission; this could be caused by an \
+                                outdated mutating admission controller; please fix your requests";
 
 /// The operation.
 #[derive(Clone, Copy)]
@@ -76,6 +80,11 @@ impl<'a> PendingRequest<'a> {
         self.old
     }
 
+    /// The request's namespace. A Namespace is in itself.
+    pub(super) fn namespace_name(&self) -> &'a str {
+        if self.target.resource.builtin() == "Namespace" { &self.target.name } else { &self.target.namespace }
+    }
+
     /// The subresource; empty for the object itself.
     pub(super) fn subresource(&self) -> &'static str {
         match self.action {
@@ -99,6 +108,12 @@ impl<'a> PendingRequest<'a> {
         let own = &self.target.resource;
         let is_converted = !Arc::ptr_eq(own, resource) && self.body_kind().is_none();
         let mut objects = [object, self.old].map(|object| object.map(Cow::Borrowed));
+        for object in objects.iter_mut().flatten().filter(|_| self.body_kind().is_none()) {
+            // A client may leave out what the URL says.
+            if ["kind", "apiVersion"].iter().any(|field| object::text(object, field).is_empty()) {
+                *object = Cow::Owned(object::ordered(Json::clone(object), &own.api_version(), &own.kind));
+            }
+        }
         if is_converted {
             for object in objects.iter_mut().flatten() {
                 *object = Cow::Owned(caches.to_version(own, resource, Json::clone(object)).await?);
@@ -133,12 +148,18 @@ impl<'a> PendingRequest<'a> {
             Action::Connect(_) => Json::Null,
         };
         let (own, part) = (&self.target.resource, self.subresource());
-        json!({
+        let mut request = json!({
             "kind": kind(matched), "resource": plural(matched), "subResource": part,
             "requestKind": kind(own), "requestResource": plural(own), "requestSubResource": part,
-            "name": self.target.name, "namespace": self.target.namespace, "operation": self.action.name(),
+            "name": self.target.name, "namespace": self.namespace_name(), "operation": self.action.name(),
             "userInfo": self.writer.user.info(), "dryRun": self.writer.dry_run, "options": options,
-        })
+        });
+        if verb::deletes_collection(own)
+            && let Some(fields) = request.as_object_mut()
+        {
+            fields.shift_remove("name");
+        }
+        request
     }
 }
 
@@ -176,6 +197,13 @@ impl VersionedRequest<'_> {
                 |object: &Json| ["name", "namespace", "uid"].map(|field| object["metadata"][field].clone());
             if own(&changed) != own(object) || self.is_converted && !changed["metadata"].is_object() {
                 return Ok(Err(CHANGES_IDENTITY));
+            }
+            let managers = object["metadata"].get("managedFields");
+            if changed["metadata"].get("managedFields") != managers
+                && let Err(error) = apply::check_managers(&changed)
+            {
+                self.pending.writer.warn(format!("{INVALID_MANAGERS}: {error}"));
+                object::set(&mut changed, "managedFields", managers.cloned())?;
             }
         }
         let has_changed = changed != **object;

@@ -9,9 +9,12 @@ use serde_json::{Map, Value, json};
 
 use super::Operation;
 use crate::request::RequestContext;
+use crate::resource::Resource;
 
 struct Request {
     is_patch: bool,
+    /// The resource of a `deletecollection`.
+    collection: OnceCell<String>,
     /// Its user's name, and the options that were sent.
     options: OnceCell<(String, Map<String, Value>)>,
 }
@@ -28,12 +31,24 @@ const DELETE_OPTIONS: [&str; 4] =
 
 /// Runs a request.
 pub(crate) fn scope<F: Future>(is_patch: bool, request: F) -> impl Future<Output = F::Output> {
-    REQUEST.scope(Request { is_patch, options: OnceCell::new() }, request)
+    REQUEST.scope(Request { is_patch, collection: OnceCell::new(), options: OnceCell::new() }, request)
 }
 
 /// `patch` or `update`, for checks that authorize an update again on a subresource. An in-process write is an update.
 pub(super) fn of_update() -> &'static str {
     if REQUEST.try_with(|request| request.is_patch).unwrap_or(false) { "patch" } else { "update" }
+}
+
+/// Records that the current request is a `deletecollection`.
+pub(crate) fn set_collection(resource: &Resource) {
+    let _ = REQUEST.try_with(|request| request.collection.set(resource.qualified()));
+}
+
+/// Whether it is one of this resource. Its AdmissionRequests have no name.
+pub(super) fn deletes_collection(resource: &Resource) -> bool {
+    REQUEST
+        .try_with(|request| request.collection.get().is_some_and(|own| *own == resource.qualified()))
+        .unwrap_or(false)
 }
 
 /// Records the options that the current request was sent with.

@@ -5,6 +5,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/audit`.
 
+mod outcome;
 mod policy;
 mod redact;
 mod webhook;

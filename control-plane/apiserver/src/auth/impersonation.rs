@@ -134,24 +134,25 @@ async fn authorize(
     Ok(())
 }
 
-/// Whether a constrained mode allows both the request and the identity.
-async fn is_constrained(
+/// The constrained mode that allows both the request and the identity.
+async fn constrained_mode(
     authorizer: &Authorizer,
     request: &AuthorizerAttributes<'_>,
     wanted: &User,
-) -> Result<bool> {
+) -> Result<Option<&'static str>> {
     for mode in modes(request.user, wanted) {
         let verb = format!("impersonate-on:{mode}:{}", request.verb);
         if authorizer.allows(&AuthorizerAttributes { verb: &verb, ..*request }).await?
             && authorize(authorizer, request.user, wanted, Some(mode)).await.is_ok()
         {
-            return Ok(true);
+            return Ok(Some(*mode));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
-/// The user as whom `request` is served: its sender, or the one that the headers name.
+/// The user as whom `request` is served: its sender, or the one that the headers name, with the constrained mode
+/// that allows it.
 ///
 /// # Errors
 /// 400: the headers name no user, or too many values. 403: the sender may not.
@@ -159,9 +160,10 @@ pub(crate) async fn impersonated(
     request: &AuthorizerAttributes<'_>,
     headers: &HeaderMap,
     authorizer: &Authorizer,
-) -> Result<User> {
-    let Some(mut user) = wanted_user(headers)? else { return Ok(request.user.clone()) };
-    if !is_constrained(authorizer, request, &user).await? {
+) -> Result<(User, Option<&'static str>)> {
+    let Some(mut user) = wanted_user(headers)? else { return Ok((request.user.clone(), None)) };
+    let mode = constrained_mode(authorizer, request, &user).await?;
+    if mode.is_none() {
         authorize(authorizer, request.user, &user, None).await?;
     } else if node(&user.name).is_some() {
         user.groups = vec!["system:nodes".to_owned()];
@@ -175,5 +177,5 @@ pub(crate) async fn impersonated(
     if !user.is_in(group) {
         user.groups.push(group.to_owned());
     }
-    Ok(user)
+    Ok((user, mode))
 }

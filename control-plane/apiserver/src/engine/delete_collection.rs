@@ -22,6 +22,7 @@ impl Engine {
         query: &ListQuery,
         options: &DeleteOptions,
     ) -> Result<Listed> {
+        crate::admission::verb::set_collection(resource);
         let mut unreadable = Vec::new();
         let listed = self.list_reporting_unreadable(resource, query, &mut unreadable).await?;
         let unreadable = unreadable.iter().filter(|_| query.selector.is_everything());

@@ -91,6 +91,15 @@ pub(super) fn preserve_immutable(new: &mut Value, old: &Value) -> Result<()> {
 
 /// Removes repeated ownerReferences, with a warning.
 pub(super) fn dedup_owner_references(ctx: &RequestContext, object: &mut Value) {
+    dedup_with_warning(ctx, object, "");
+}
+
+/// The same for those that admission has added.
+pub(super) fn dedup_admitted_owner_references(ctx: &RequestContext, object: &mut Value) {
+    dedup_with_warning(ctx, object, " after mutating admission happens");
+}
+
+fn dedup_with_warning(ctx: &RequestContext, object: &mut Value, when: &str) {
     let references = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("ownerReferences"));
     let Some(references) = references.and_then(Value::as_array_mut).filter(|all| all.len() > 1) else {
         return;
@@ -103,7 +112,7 @@ pub(super) fn dedup_owner_references(ctx: &RequestContext, object: &mut Value) {
     });
     if !repeated.is_empty() {
         ctx.warn(format!(
-            ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may \
+            ".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner references in 1.20+, and may \
              reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}",
             repeated.join(", ")
         ));

@@ -24,9 +24,11 @@ impl ApiServer {
             let kind = &target.schema()?.gvk.kind;
             return Err(Error::bad_request(format!("name in URL does not match name in {kind} object")));
         }
-        // `bind` admits a binding, since the scheduler calls it too; reviews are not admitted.
-        if part.is_some_and(|part| part != SubresourceKind::Binding) {
-            self.engine.admit_request(ctx, target, &mut object).await?;
+        match part {
+            // `bind` admits it, since the scheduler calls that too.
+            Some(SubresourceKind::Binding) => {}
+            Some(_) => self.engine.admit_request(ctx, target, &mut object).await?,
+            None => self.engine.admit_virtual(ctx, target, &mut object).await?,
         }
         match part {
             Some(SubresourceKind::Token) => {

@@ -120,7 +120,7 @@ impl<'a> Run<'_, 'a> {
             Value::Authority(authority) if name == "requestResource" => {
                 Ok(Some(Value::Authority(Box::new(authority.of_request()))))
             }
-            Value::Optional(None) => Ok(None),
+            Value::Null | Value::Optional(None) => Ok(None),
             Value::Optional(Some(of)) => self.field_in(of, name),
             _ => Err(Fault::new(format!("type '{}' does not support field selection", of.type_name()))),
         }

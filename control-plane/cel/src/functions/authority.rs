@@ -23,10 +23,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
     method("fieldSelector", 1, |values, _| with(values, |_, _| {})),
     method("labelSelector", 1, |values, _| with(values, |_, _| {})),
     method("check", 1, check),
-    method("allowed", 0, |values, _| Ok(Value::Bool(authority(values)?.allowed.unwrap_or(false)))),
-    method("reason", 0, |values, _| authority(values).map(|_| Value::text(""))),
-    method("errored", 0, |values, _| authority(values).map(|_| Value::Bool(false))),
-    method("error", 0, |values, _| authority(values).map(|_| Value::text(""))),
+    method("allowed", 0, |values, _| Ok(Value::Bool(decision(values)?.allowed))),
+    method("reason", 0, |values, _| Ok(Value::Text(decision(values)?.reason.clone().into()))),
+    method("errored", 0, |values, _| Ok(Value::Bool(!decision(values)?.error.is_empty()))),
+    method("error", 0, |values, _| Ok(Value::Text(decision(values)?.error.clone().into()))),
 ];
 
 /// What a check costs: as much as Kubernetes says.
@@ -46,6 +46,17 @@ pub struct Ask {
     pub name: String,
 }
 
+/// The result of a check.
+#[derive(Debug, Clone, Default)]
+pub struct Decision {
+    /// Whether the request would be allowed.
+    pub allowed: bool,
+    /// The authorizer's reason; it may be empty.
+    pub reason: String,
+    /// Why an authorizer has failed; empty if none has.
+    pub error: String,
+}
+
 /// Knows what the writer may do.
 pub trait Authorizer: Send + Sync {
     /// Whether he may.
@@ -54,6 +65,15 @@ pub trait Authorizer: Send + Sync {
     /// Whether a service account may.
     fn service_account_may(&self, _namespace: &str, _name: &str, _ask: &Ask) -> bool {
         false
+    }
+
+    /// The decision with its reason: for the writer, or for the service account of this namespace and name.
+    fn decide(&self, service_account: Option<&(String, String)>, ask: &Ask) -> Decision {
+        let allowed = match service_account {
+            Some((namespace, name)) => self.service_account_may(namespace, name, ask),
+            None => self.may(ask),
+        };
+        Decision { allowed, ..Decision::default() }
     }
 }
 
@@ -66,7 +86,7 @@ pub struct Authority<'a> {
     request: Arc<Ask>,
     /// The namespace and name of the service account that is asked about, in place of the writer.
     service_account: Option<Arc<(String, String)>>,
-    allowed: Option<bool>,
+    decision: Option<Arc<Decision>>,
 }
 
 impl<'a> Authority<'a> {
@@ -78,7 +98,7 @@ impl<'a> Authority<'a> {
             ask: Arc::default(),
             request: request.into(),
             service_account: None,
-            allowed: None,
+            decision: None,
         }
     }
 
@@ -99,7 +119,7 @@ impl fmt::Debug for Authority<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")
             .field("ask", &self.ask)
-            .field("allowed", &self.allowed)
+            .field("decision", &self.decision)
             .finish_non_exhaustive()
     }
 }
@@ -109,6 +129,10 @@ fn authority<'v, 'a>(values: &'v [Value<'a>]) -> Result<&'v Authority<'a>, Fault
         Value::Authority(authority) => Ok(authority),
         _ => Err(Fault::no_overload()),
     }
+}
+
+fn decision<'v>(values: &'v [Value<'_>]) -> Result<&'v Decision, Fault> {
+    authority(values)?.decision.as_deref().ok_or_else(Fault::no_overload)
 }
 
 fn with<'a>(values: &[Value<'a>], set: fn(&mut Ask, String)) -> Result<Value<'a>, Fault> {
@@ -133,9 +157,7 @@ fn check<'a>(values: &[Value<'a>], budget: &Budget) -> Result<Value<'a>, Fault> 
     let mut authority = Box::new(authority(values)?.clone());
     budget.pay(COST)?;
     Arc::make_mut(&mut authority.ask).verb = text(values, 1)?.to_string();
-    authority.allowed = Some(match authority.service_account.as_deref() {
-        Some((namespace, name)) => authority.authorizer.service_account_may(namespace, name, &authority.ask),
-        None => authority.authorizer.may(&authority.ask),
-    });
+    authority.decision =
+        Some(Arc::new(authority.authorizer.decide(authority.service_account.as_deref(), &authority.ask)));
     Ok(Value::Authority(authority))
 }

@@ -14,7 +14,7 @@ mod strings;
 mod time;
 mod url;
 
-pub use authority::{Ask, Authority, Authorizer};
+pub use authority::{Ask, Authority, Authorizer, Decision};
 pub(crate) use lists::sort;
 pub use network::Cidr;
 pub(crate) use numbers::arithmetic;

@@ -82,7 +82,7 @@ fn parts<'a>(
     resources: impl Iterator<Item = (&'a str, &'a str, &'a Resource)>,
 ) -> (Paths, Map<String, Value>) {
     let mut definitions = Definitions::new(version);
-    for kind in ["DeleteOptions", "Status"] {
+    for kind in ["APIResourceList", "DeleteOptions", "Status"] {
         if let Some(schema) = Schemas::builtin().get("", "v1", kind) {
             definitions.add(schema);
         }

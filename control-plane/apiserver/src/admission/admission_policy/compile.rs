@@ -177,6 +177,8 @@ pub(super) struct Binding {
 /// `paramRef`.
 #[derive(Debug)]
 pub(super) struct Parameters {
+    /// Without a `paramRef`, `params` is null.
+    pub(super) is_given: bool,
     pub(super) namespace: String,
     name: String,
     selector: Option<LabelSelector>,
@@ -209,6 +211,7 @@ impl Binding {
             policy: object::text(spec, "policyName").to_owned(),
             match_resources: MatchResources::read(&spec["matchResources"], true),
             parameters: Parameters {
+                is_given: given.is_object(),
                 namespace: object::text(given, "namespace").to_owned(),
                 name: object::text(given, "name").to_owned(),
                 selector: selector.flatten(),

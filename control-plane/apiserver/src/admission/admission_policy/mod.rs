@@ -39,6 +39,21 @@ pub struct Policies {
     read_bindings: ParseCache<Binding>,
 }
 
+/// Why a binding has no parameters.
+#[derive(Debug, thiserror::Error)]
+enum ParamError {
+    #[error("failed to configure policy: failed to find resource referenced by paramKind: '{0}, Kind={1}'")]
+    UnknownKind(String, String),
+    #[error("failed to configure binding: a cluster-scoped object needs a paramRef with a namespace")]
+    NoNamespace,
+    #[error(
+        "failed to configure binding: no params found for policy binding with `Deny` parameterNotFoundAction"
+    )]
+    NotFound,
+    #[error("failed to configure binding: {0}")]
+    Read(Error),
+}
+
 /// A failed validation, which denies, warns or audits as the binding says.
 struct PolicyViolation {
     message: String,
@@ -73,9 +88,9 @@ impl Policies {
     }
 
     /// The resource of a version and kind.
-    fn resource_of(&self, (api_version, kind): &(String, String)) -> Result<Arc<Resource>> {
+    fn resource_of(&self, (api_version, kind): &(String, String)) -> Result<Arc<Resource>, ParamError> {
         let found = self.served.borrow().of_kind(api_version, kind).cloned();
-        found.ok_or_else(|| Error::internal(format!("failed to find resource for {api_version}, {kind}")))
+        found.ok_or_else(|| ParamError::UnknownKind(api_version.clone(), kind.clone()))
     }
 
     /// The author of a policy or binding must be able to read its parameters, since a policy can reveal them.
@@ -138,25 +153,35 @@ impl Policies {
         }
     }
 
-    /// The parameters of a binding; a single null if the policy takes none.
+    /// The parameters of a binding; a single null if the policy takes none, or the binding names none.
     async fn parameters(
         &self,
         listers: &dyn Listers,
         policy: &Policy,
         binding: &Binding,
         namespace: &str,
-    ) -> Result<Vec<Json>> {
+    ) -> Result<Vec<Json>, ParamError> {
         let Some(kind) = &policy.parameters else { return Ok(vec![Json::Null]) };
         let resource = self.resource_of(kind)?;
-        let cache: Arc<Cache> = listers.caches().of(&resource)?;
-        cache.wait_for_revision(1).await?;
+        if !binding.parameters.is_given {
+            return Ok(vec![Json::Null]);
+        }
+        let cache: Arc<Cache> = listers.caches().of(&resource).map_err(ParamError::Read)?;
+        cache.wait_for_revision(1).await.map_err(ParamError::Read)?;
         let namespace = match (resource.namespaced, binding.parameters.namespace.as_str()) {
             (false, _) => "",
+            (true, "") if namespace.is_empty() => return Err(ParamError::NoNamespace),
             (true, "") => namespace,
             (true, named) => named,
         };
         let found = cache.within(namespace).into_iter().filter(|stored| binding.parameters.means(stored));
-        found.map(|stored| stored.value()).collect()
+        let found =
+            found.map(|stored| stored.value()).collect::<Result<Vec<_>>>().map_err(ParamError::Read)?;
+        if found.is_empty() && binding.parameters.denies_without {
+            Err(ParamError::NotFound)
+        } else {
+            Ok(found)
+        }
     }
 
     /// As [`Policies::parameters`]; the error says why the policy cannot be evaluated.
@@ -170,12 +195,9 @@ impl Policies {
         if let Some(problem) = policy.problems.first() {
             return Err(format!("{}: {}", problem.field, problem.message));
         }
-        match self.parameters(listers, policy, binding, &pending.target.namespace).await {
-            Ok(found) if found.is_empty() && binding.parameters.denies_without => {
-                Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned())
-            }
-            found => found.map_err(|error| error.to_string()),
-        }
+        self.parameters(listers, policy, binding, pending.namespace_name())
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -187,6 +209,13 @@ impl Dispatcher for Policies {
 
     fn reinvokes(&self) -> bool {
         true
+    }
+
+    fn exempts(&self, resource: &Resource) -> bool {
+        match resource.group.as_str() {
+            GROUP => !resource.kind.ends_with("WebhookConfiguration"),
+            group => matches!(group, "authentication.k8s.io" | "authorization.k8s.io"),
+        }
     }
 
     async fn check_configuration(

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use skiff_cel::{Budget, Expression, Value};
-use skiff_schema::{apply, patch};
+use skiff_schema::apply;
+use skiff_schema::patch::{self, PatchError};
 
 use super::compile::{Mutation, Policy};
 use super::{BoundPolicy, Policies};
@@ -74,7 +75,10 @@ impl Policies {
                 Mutation::Merge(_) => {
                     apply::merged(object, &made, &schema).map_err(|error| error.to_string())
                 }
-                Mutation::Patch(_) => patch::json(object, &made).map_err(|error| error.to_string()),
+                Mutation::Patch(_) => match patch::json(object, &made) {
+                    Err(PatchError::Unfit(_)) if fails_at_test(object, &made) => continue,
+                    patched => patched.map_err(|error| error.to_string()),
+                },
             };
             let changed = changed.and_then(|changed| {
                 let accepted = request.accept(changed).map_err(|error| error.to_string())?;
@@ -107,4 +111,12 @@ impl Policies {
         made.map(Some)
             .map_err(|fault| format!("expression '{}' resulted in error: {fault}", expression.text()))
     }
+}
+
+/// Whether the first operation of a JSON patch that fails is a `test`, by which a policy leaves an object alone.
+fn fails_at_test(object: &Json, patch: &Json) -> bool {
+    let Some(operations) = patch.as_array() else { return false };
+    let applies = |last: &usize| patch::json(object, &operations[..=*last].into()).is_ok();
+    let failed = Vec::from_iter(0..operations.len()).partition_point(applies);
+    operations.get(failed).is_some_and(|operation| operation["op"] == "test")
 }

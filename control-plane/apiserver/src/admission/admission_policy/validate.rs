@@ -13,7 +13,7 @@ use super::{BoundPolicy, Policies, PolicyViolation};
 use crate::admission::annotations::annotate;
 use crate::admission::cel::CelAuthorizer;
 use crate::admission::request::{PendingRequest, VersionedRequest, Versions};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::lister::Listers;
 
 /// The longest value of an audit annotation, in bytes; the rest is cut off.
@@ -48,6 +48,7 @@ impl Policies {
     ) -> Result<()> {
         let (mut versions, mut denial) = (Versions::default(), None);
         let mut annotations: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let authorizer = CelAuthorizer::new(&self.authorizer, &pending.writer.user);
         for bound in all {
             let Some(resource) = bound.matched(pending, object) else { continue };
             let mut evaluation = Evaluation::default();
@@ -59,7 +60,6 @@ impl Policies {
             };
             match inputs {
                 Ok((request, parameters)) => {
-                    let authorizer = CelAuthorizer::new(&self.authorizer, &pending.writer.user);
                     for parameter in &parameters {
                         evaluate(&bound.policy, &request, parameter, &authorizer, &mut evaluation);
                     }
@@ -168,6 +168,12 @@ impl BoundPolicy {
         let (policy, name) = (&self.binding.policy, self.stored.name());
         let why =
             format!("ValidatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {message}");
-        Error::forbidden(&pending.target.resource, &pending.target.name, why).with_reason(*code, reason)
+        let error = Error::forbidden(&pending.target.resource, &pending.target.name, &why);
+        // For the reason `Invalid`, kubectl prints only the causes.
+        error.with_reason(*code, reason).with_causes(&[Cause {
+            reason: "",
+            message: why,
+            field: String::new(),
+        }])
     }
 }

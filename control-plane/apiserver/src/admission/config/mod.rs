@@ -6,6 +6,7 @@ mod file;
 mod plugin;
 #[cfg(test)]
 mod tests;
+mod webhooks;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use super::pod_security::PodSecurityConfig;
 use super::resource_quota::ResourceQuotaConfig;
 use super::toleration_restriction::PodTolerationRestrictionConfig;
 use super::tolerations::TolerationSeconds;
+use crate::auth::kubeconfig::WebhookUsers;
 
 /// The admission plugins of a server; by default those of K3s.
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub struct AdmissionConfig {
     pub(super) node_selectors: PodNodeSelectorConfig,
     pub(super) tolerations: PodTolerationRestrictionConfig,
     pub(super) toleration_seconds: TolerationSeconds,
+    pub(super) mutating_webhook_users: WebhookUsers,
+    pub(super) validating_webhook_users: WebhookUsers,
 }
 
 /// Why the admission flags cannot be honoured.
@@ -78,6 +82,8 @@ impl Default for AdmissionConfig {
             node_selectors: PodNodeSelectorConfig::default(),
             tolerations: PodTolerationRestrictionConfig::default(),
             toleration_seconds: TolerationSeconds::default(),
+            mutating_webhook_users: WebhookUsers::default(),
+            validating_webhook_users: WebhookUsers::default(),
         }
     }
 }
@@ -133,6 +139,10 @@ impl AdmissionConfig {
                 Plugin::ResourceQuota => self.quota = section.decode()?,
                 Plugin::PodNodeSelector => self.node_selectors = section.decode()?,
                 Plugin::PodTolerationRestriction => self.tolerations = section.decode()?,
+                Plugin::MutatingAdmissionWebhook => self.mutating_webhook_users = webhooks::users(&section)?,
+                Plugin::ValidatingAdmissionWebhook => {
+                    self.validating_webhook_users = webhooks::users(&section)?
+                }
                 other => {
                     return Err(section.invalid(format!("a configuration of {other:?} is not supported")));
                 }

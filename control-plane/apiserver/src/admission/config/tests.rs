@@ -62,8 +62,8 @@ fn a_mistake_in_a_file_is_refused_by_name() {
         ("name: PodSecurity", "name: PodSecurityPolicy", "plugin \"PodSecurityPolicy\" is unknown"),
         (
             "name: PodSecurity",
-            "name: ValidatingAdmissionWebhook",
-            "ValidatingAdmissionWebhook is not supported",
+            "name: ValidatingAdmissionPolicy",
+            "ValidatingAdmissionPolicy is not supported",
         ),
         ("name: EventRateLimit", "name: PodSecurity", "plugin PodSecurity is configured twice"),
         ("kind: PodSecurityConfiguration", "kind: Other", "and kind PodSecurityConfiguration, found"),

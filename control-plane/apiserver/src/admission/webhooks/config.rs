@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 use super::response::{V1, V1BETA1};
 use crate::admission::cel::{MatchConditions, NAMES};
 use crate::admission::match_resources::MatchResources;
+use crate::auth::kubeconfig::WebhookUsers;
 use crate::client_config::WebhookClientConfig;
 use crate::error::Error;
 use crate::object;
@@ -17,6 +18,8 @@ use crate::object;
 #[derive(Debug)]
 pub(super) struct Webhook {
     pub(super) name: String,
+    /// The name of its configuration.
+    pub(super) configuration: String,
     /// Unique among all configurations.
     pub(super) id: String,
     /// The apiVersion of its AdmissionReviews.
@@ -53,22 +56,25 @@ const TIMEOUT: i64 = 10;
 
 impl Webhook {
     /// The webhooks of a configuration.
-    pub(super) fn read_all(configuration: &Json) -> Vec<Webhook> {
+    pub(super) fn read_all(configuration: &Json, users: &WebhookUsers) -> Vec<Webhook> {
         let name = object::text(configuration, "metadata.name");
         let webhooks = configuration["webhooks"].as_array().into_iter().flatten().enumerate();
-        webhooks.map(|(index, webhook)| Webhook::read(webhook, format!("webhook/{name}/{index}"))).collect()
+        webhooks.map(|(index, webhook)| Webhook::read(webhook, name, index, users)).collect()
     }
 
-    fn read(webhook: &Json, id: String) -> Webhook {
+    fn read(webhook: &Json, configuration: &str, index: usize, users: &WebhookUsers) -> Webhook {
+        let mut endpoint = WebhookClientConfig::read(&webhook["clientConfig"]);
+        endpoint.credentials = endpoint.authority().and_then(|authority| users.of(&authority));
         let mut versions = webhook["admissionReviewVersions"].as_array().into_iter().flatten();
         let version = versions.find(|version| *version == "v1" || *version == "v1beta1");
         let seconds = webhook["timeoutSeconds"].as_i64().unwrap_or(TIMEOUT).clamp(1, 30);
         Webhook {
             name: object::text(webhook, "name").to_owned(),
-            id,
+            configuration: configuration.to_owned(),
+            id: format!("webhook/{configuration}/{index}"),
             review_version: if version.is_some_and(|version| version == "v1beta1") { V1BETA1 } else { V1 },
             is_reinvocable: webhook["reinvocationPolicy"] == "IfNeeded",
-            endpoint: WebhookClientConfig::read(&webhook["clientConfig"]),
+            endpoint,
             match_resources: MatchResources::read(webhook, false),
             // A condition that does not compile was rejected on write; without it the webhook is called.
             conditions: MatchConditions::read(&webhook["matchConditions"], "matchConditions", &NAMES).0,

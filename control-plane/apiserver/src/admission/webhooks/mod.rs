@@ -2,6 +2,7 @@
 //!
 //! Upstream: `k8s.io/apiserver/pkg/admission/plugin/webhook`.
 
+mod annotator;
 mod config;
 mod response;
 
@@ -15,6 +16,7 @@ use skiff_schema::patch;
 use skiff_tracing::{Span, SpanKind};
 use tokio::sync::watch;
 
+use self::annotator::Invocation;
 use self::config::Webhook;
 use self::response::CallError;
 use super::annotations::annotate;
@@ -24,6 +26,7 @@ use super::parse_cache::ParseCache;
 use super::reinvocation;
 use super::request::{PendingRequest, VersionedRequest, Versions};
 use crate::auth::Authorizer;
+use crate::auth::kubeconfig::WebhookUsers;
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
@@ -39,6 +42,7 @@ pub struct Webhooks {
     webhook_client: Arc<WebhookClient>,
     /// Whether it is the mutating plugin.
     mutates: bool,
+    users: WebhookUsers,
     read: ParseCache<Vec<Webhook>>,
 }
 
@@ -52,6 +56,7 @@ impl Webhooks {
         authorizer: Arc<Authorizer>,
         webhook_client: Arc<WebhookClient>,
         mutates: bool,
+        users: WebhookUsers,
     ) -> Result<Webhooks> {
         let plural =
             if mutates { "mutatingwebhookconfigurations" } else { "validatingwebhookconfigurations" };
@@ -62,6 +67,7 @@ impl Webhooks {
             authorizer,
             webhook_client,
             mutates,
+            users,
             read: ParseCache::default(),
         })
     }
@@ -95,9 +101,10 @@ impl Webhooks {
     async fn call(
         &self,
         listers: &dyn Listers,
-        webhook: &Webhook,
+        invocation: Invocation<'_>,
         subject: &VersionedRequest<'_>,
     ) -> Result<Option<Json>> {
+        let webhook = invocation.webhook;
         if subject.pending.writer.dry_run && !webhook.may_run_dry {
             let name = &webhook.name;
             return Err(Error::bad_request(format!("admission webhook {name:?} does not support dry run")));
@@ -117,13 +124,13 @@ impl Webhooks {
                 Ok(verified) => verified,
                 Err(why) if webhook.ignores_failures => {
                     // The error may quote the response, which may quote the request.
-                    let is_secret = subject.target.resource.builtin() == "Secret";
-                    let why = if is_secret {
-                        "hidden, since the object is a Secret".to_owned()
+                    let why = if is_secret(subject) {
+                        "hidden, since the object holds a secret".to_owned()
                     } else {
                         why.to_string()
                     };
                     tracing::warn!(webhook = webhook.name, %why, "failed calling webhook, failing open");
+                    invocation.annotate_failed_open(self.mutates);
                     return Ok(None);
                 }
                 Err(why) => {
@@ -158,8 +165,16 @@ impl Webhooks {
             pending.prepare(listers, &served).await?;
         }
         configurations.sort_by(|one, other| one.name().cmp(other.name()));
-        configurations.iter().map(|configuration| self.read.of(configuration, Webhook::read_all)).collect()
+        configurations
+            .iter()
+            .map(|configuration| self.read.of(configuration, |value| Webhook::read_all(value, &self.users)))
+            .collect()
     }
+}
+
+/// Whether a request's object must stay out of logs.
+fn is_secret(subject: &VersionedRequest<'_>) -> bool {
+    matches!(subject.target.resource.builtin(), "Secret" | "TokenReview")
 }
 
 #[async_trait]
@@ -179,7 +194,7 @@ impl Dispatcher for Webhooks {
         mut object: Option<&mut Json>,
     ) -> Result<()> {
         let webhooks = self.all(listers, &mut pending).await?;
-        for webhook in webhooks.iter().flat_map(|webhooks| webhooks.iter()) {
+        for (index, webhook) in webhooks.iter().flat_map(|webhooks| webhooks.iter()).enumerate() {
             if !reinvocation::should_call(&webhook.id) {
                 continue;
             }
@@ -191,7 +206,11 @@ impl Dispatcher for Webhooks {
                 continue;
             }
             let waiting = Waiting::start();
-            let patch = self.call(listers, webhook, &subject).await?;
+            let invocation = Invocation { webhook, index };
+            let patch = self
+                .call(listers, invocation, &subject)
+                .await
+                .inspect_err(|_| invocation.annotate_mutation(false))?;
             drop(waiting);
             // The call may have taken seconds, or had side effects.
             listers.invalidate();
@@ -201,7 +220,11 @@ impl Dispatcher for Webhooks {
                     |why: String| Error::internal(format!("admission webhook {:?}: {why}", webhook.name));
                 let changed = patch::json(sent, &patch).map_err(|error| wrong(error.to_string()))?;
                 has_changed = subject.accept(changed)?.map_err(|why| wrong(why.to_owned()))?;
+                if !is_secret(&subject) {
+                    invocation.annotate_patch(patch);
+                }
             }
+            invocation.annotate_mutation(has_changed);
             if has_changed
                 && let Some(changed) = subject.into_object(listers.caches()).await?
                 && let Some(object) = object.as_deref_mut()
@@ -225,11 +248,11 @@ impl Dispatcher for Webhooks {
             let Some(resource) = webhook.match_resources.matched(&pending, object) else { continue };
             let subject = versions.get(listers.caches(), &pending, resource, object).await?;
             if self.conditions_hold(webhook, &subject)? {
-                matching.push((webhook, subject));
+                matching.push((Invocation { webhook, index: matching.len() }, subject));
             }
         }
         let calls: Vec<_> =
-            matching.iter().map(|(webhook, subject)| self.call(listers, webhook, subject)).collect();
+            matching.iter().map(|(invocation, subject)| self.call(listers, *invocation, subject)).collect();
         let _waiting = Waiting::start();
         // In parallel, since they cannot mutate.
         join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))

@@ -7,18 +7,20 @@ use super::send;
 use crate::audits::Kept;
 use crate::client::Server;
 
-const REGISTER: &str = "POST /apis/admissionregistration.k8s.io/v1";
-const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub(super) const REGISTER: &str = "POST /apis/admissionregistration.k8s.io/v1";
+pub(super) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const AUDIT_POLICY: &str = "
 apiVersion: audit.k8s.io/v1
 kind: Policy
 rules: [{level: Metadata, resources: [{group: '', resources: [configmaps]}]}]
 ";
 
-/// Creates a policy for new ConfigMaps, and its binding.
-async fn bind(server: &Server, name: &str, mut spec: Value, mut binding: Value) {
+/// Creates a policy and its binding, by default for new ConfigMaps.
+pub(super) async fn bind(server: &Server, name: &str, mut spec: Value, mut binding: Value) {
     let rule = json!({ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"] });
-    spec["matchConstraints"] = json!({ "resourceRules": [rule] });
+    if spec["matchConstraints"].is_null() {
+        spec["matchConstraints"] = json!({ "resourceRules": [rule] });
+    }
     binding["policyName"] = name.into();
     for (plural, spec) in [("policies", spec), ("policybindings", binding)] {
         let object = json!({ "metadata": { "name": name }, "spec": spec });
@@ -75,5 +77,19 @@ async fn an_annotation_that_fails_denies_by_the_failure_policy() {
         bind(&server, name, spec, json!({ "validationActions": ["Audit"] })).await;
         let reply = server.post(MAPS, json!({ "metadata": { "name": name } })).await;
         assert_eq!(reply.code, code, "{}", reply.body);
+    }
+}
+
+#[tokio::test]
+async fn an_event_has_the_impersonation_constraint_and_an_error_that_is_about_no_secret() {
+    let (kept, policy) = (Kept::default(), AUDIT_POLICY.replace("[configmaps]", "[configmaps, secrets]"));
+    let server =
+        Server::with_audit(Some(Audit::new(policy.as_bytes(), Box::new(kept.clone())).unwrap())).await;
+    for (plural, has_message) in [("configmaps", true), ("secrets", false)] {
+        let reply =
+            super::send_as(&server, Some("jane"), &format!("GET /api/v1/{plural}"), &Value::Null).await;
+        let event = kept.take().pop().unwrap();
+        assert_eq!(event["authenticationMetadata"]["impersonationConstraint"], "impersonate:user-info");
+        assert_eq!(event["responseStatus"]["message"].as_str(), has_message.then_some(reply.bad().2));
     }
 }

@@ -3,10 +3,12 @@
 mod audit_annotations;
 mod match_policy;
 mod plugins;
+mod policy_inputs;
 mod recorded;
 mod resource_claims;
 mod subresources;
 mod volumes;
+mod webhook_inputs;
 
 use bytes::Bytes;
 use serde_json::{Value, json};

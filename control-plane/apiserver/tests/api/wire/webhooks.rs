@@ -106,6 +106,7 @@ async fn a_request_ends_at_its_own_timeout_or_the_servers() {
             reply.bad(),
             (504, "Timeout", "Timeout: request did not complete within the allotted timeout")
         );
+        assert_eq!(reply.headers["content-type"], "text/plain; charset=utf-8");
         assert!(began.elapsed() >= Duration::from_millis(least), "{query}: {:?}", began.elapsed());
     }
 }
