@@ -334,3 +334,32 @@ fn a_server_uses_outside_keys_webhooks_and_a_watchdog() {
         )
     });
 }
+
+#[test]
+fn only_an_allowed_front_proxy_names_users_and_its_certificate_is_nobody() {
+    let scratch = Scratch::new("front-proxy");
+    let lab = Lab::new(scratch.path());
+    let mut host = lab.host(1);
+    host.start(&["--kube-apiserver-arg=requestheader-allowed-names=gate"]);
+    host.ready();
+    let tls = host.server_dir().join("tls").display().to_string();
+    host.script("openssl ecparam -genkey -name prime256v1 -noout -out key");
+    for (ca, subject, header, expected) in [
+        ("request-header-ca", "/CN=gate", "x-remote-user", json!("jane")),
+        ("request-header-ca", "/CN=other", "x-remote-user", json!(401)),
+        ("request-header-ca", "/O=system:masters/CN=gate", "x-other", json!(401)),
+        ("client-ca", "/CN=gate", "x-remote-user", json!("gate")),
+    ] {
+        let reply = host.script(&format!(
+            "openssl req -new -key key -subj {subject} | openssl x509 -req -CA {tls}/{ca}.crt -CAkey {tls}/{ca}.key -set_serial 1 -out crt
+             curl -sS --cacert {tls}/server-ca.crt --cert ./crt --key key -H '{header}: jane' -H 'content-type: application/json' \
+             -d '{{}}' https://127.0.0.1:6443/apis/authentication.k8s.io/v1/selfsubjectreviews"
+        ));
+        let reply: Value = serde_json::from_str(&reply).expect("JSON");
+        assert_eq!(
+            reply.pointer("/status/userInfo/username").unwrap_or(&reply["code"]),
+            &expected,
+            "{ca} {subject}"
+        );
+    }
+}

@@ -1,6 +1,8 @@
 //! How the API server reaches kubelets and pods, to which it may have no route.
 //! Upstream: apiserver/pkg/server/egressselector, pkg/kubelet/client.
 
+mod dialer;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -10,8 +12,9 @@ use async_trait::async_trait;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 pub use skiff_streaming::Io;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+
+pub(crate) use self::dialer::{Dialer, Dialers};
 
 /// How long a direct connection may take after the tunnel has failed: this server may have no route at all.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,6 +74,8 @@ pub struct KubeletCredentials {
 pub(crate) struct EgressSelector {
     pub(crate) mode: EgressSelectorMode,
     pub(crate) nodes: Arc<dyn NodeDialer>,
+    /// For the connections that take no tunnel.
+    pub(crate) direct: Dialer,
 }
 
 impl EgressSelector {
@@ -97,29 +102,23 @@ impl EgressSelector {
             return self.nodes.dial_kubelet(node, port).await;
         }
         let ip = ip.ok_or_else(|| io::Error::other("the node has no InternalIP or ExternalIP"))?;
-        dial_directly(SocketAddr::new(ip, port)).await
+        self.direct.dial(&SocketAddr::new(ip, port).to_string()).await
     }
 
     /// Connects to a pod on a node, or to a port of the node itself.
     pub(crate) async fn dial(&self, node: &str, address: SocketAddr) -> io::Result<Connection> {
-        let Some(through) = self.tunnel_to(Some(node)) else { return dial_directly(address).await };
+        let Some(through) = self.tunnel_to(Some(node)) else {
+            return self.direct.dial(&address.to_string()).await;
+        };
         let tunnel = match self.nodes.dial(&through, address).await {
             Err(error) if self.mode != EgressSelectorMode::Pod => error,
             dialed => return dialed,
         };
-        match tokio::time::timeout(FALLBACK_TIMEOUT, dial_directly(address)).await {
+        match tokio::time::timeout(FALLBACK_TIMEOUT, self.direct.dial(&address.to_string())).await {
             Ok(dialed) => dialed.map_err(|direct| io::Error::other(format!("{tunnel}; {direct}"))),
             Err(_) => Err(io::Error::other(format!("{tunnel}; dial tcp {address}: timed out"))),
         }
     }
-}
-
-/// Connects from this server's own network.
-async fn dial_directly(address: SocketAddr) -> io::Result<Connection> {
-    let named = |error: io::Error| io::Error::new(error.kind(), format!("dial tcp {address}: {error}"));
-    let stream = TcpStream::connect(address).await.map_err(named)?;
-    stream.set_nodelay(true)?;
-    Ok(Box::new(stream))
 }
 
 /// Runs the TLS handshake.

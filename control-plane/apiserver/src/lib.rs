@@ -6,7 +6,7 @@
 //!    requests), `scheme`, `labels` (label selectors), `rbac` (PolicyRule), `client_config` (of webhooks),
 //!    `bootstrap_policy` (default roles and FlowSchemas), `openapi_cache`, [`signing`] (CSRs), `plugin_client`.
 //! 2. Resources: [`resource`] (the resource table, strategies, CRDs, printer columns), [`request`] (user, request
-//!    context, target), [`quota`], [`rest`] (APIs served in process), `aggregation` (APIServices).
+//!    context, target), [`quota`], [`rest`] (APIs served in process), `aggregation` (APIServices), `peers`.
 //! 3. Storage: [`storage`] (keys, pagination, encryption at rest), [`selector`], [`cache`] (the watch cache),
 //!    [`lister`] (object access for the next layer), `webhook` (the webhook client).
 //! 4. Policy: [`auth`] (authentication, RBAC, Node authorizer), [`audit`], `flowcontrol` (API Priority and
@@ -44,6 +44,7 @@ pub mod object;
 mod offload;
 mod openapi_cache;
 pub mod ownership;
+mod peers;
 mod plugin_client;
 pub mod quota;
 mod rbac;

@@ -141,12 +141,13 @@ where
 {
     let accepted = tokio::select! {
         () = stop.wait() => return,
-        accepted = tls::accept(tls, stream, remote.map(|address| address.ip())) => accepted,
+        accepted = tls::accept_with_front_proxy(tls, stream, remote.map(|address| address.ip())) => accepted,
     };
     match accepted {
-        Ok(accepted) => {
+        Ok((accepted, front_proxy)) => {
             let common_name = accepted.common_name;
             let client = accepted.certificate.map(|certificate| ClientIdentity { common_name, certificate });
+            let client = client.map(Peer::Client).or(front_proxy.map(Peer::FrontProxy));
             serve(accepted.stream, remote, client, port, stop).await;
         }
         Err(error) => {
@@ -156,13 +157,14 @@ where
     }
 }
 
-async fn serve<S>(
-    stream: S,
-    remote: Option<SocketAddr>,
-    client: Option<ClientIdentity>,
-    port: Port,
-    mut stop: Stop,
-) where
+/// The holder of a verified certificate.
+enum Peer {
+    Client(ClientIdentity),
+    FrontProxy(tls::FrontProxyCertificate),
+}
+
+async fn serve<S>(stream: S, remote: Option<SocketAddr>, client: Option<Peer>, port: Port, mut stop: Stop)
+where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let go_away = Arc::new(Notify::new());
@@ -213,7 +215,7 @@ struct Dispatcher {
     router: TowerToHyperService<Router>,
     direct: Option<Arc<dyn FastPath>>,
     remote: Option<SocketAddr>,
-    client: Option<ClientIdentity>,
+    client: Option<Peer>,
     identify: fn(&ClientIdentity, &mut Extensions),
 }
 
@@ -231,8 +233,10 @@ impl Service<Request<Incoming>> for Dispatcher {
 
 impl Dispatcher {
     fn dispatch(&self, mut request: Request<Incoming>) -> ResponseFuture {
-        if let Some(client) = &self.client {
-            (self.identify)(client, request.extensions_mut());
+        match &self.client {
+            Some(Peer::Client(client)) => (self.identify)(client, request.extensions_mut()),
+            Some(Peer::FrontProxy(proxy)) => drop(request.extensions_mut().insert(proxy.clone())),
+            None => {}
         }
         if let Some(direct) = &self.direct
             && direct.serves(request.uri().path())

@@ -4,11 +4,12 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::front_proxy::{FrontProxyCertificate, Signer};
 use super::{address, names, server::ServerTls};
 
 /// Timeout of the TLS handshake.
@@ -34,12 +35,33 @@ pub async fn accept<S>(tls: &ServerTls, stream: S, remote: Option<IpAddr>) -> io
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let handshake = TlsAcceptor::from(tls.config()).accept(stream);
+    Ok(accept_with_front_proxy(tls, stream, remote).await?.0)
+}
+
+/// As [`accept`]. A front proxy's certificate is returned beside the connection, which then has none.
+pub(crate) async fn accept_with_front_proxy<S>(
+    tls: &ServerTls,
+    stream: S,
+    remote: Option<IpAddr>,
+) -> io::Result<(Accepted<S>, Option<FrontProxyCertificate>)>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let loaded = tls.loaded.get();
+    let handshake = TlsAcceptor::from(loaded.config.clone()).accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)
         .await
         .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out"))??;
-    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let certificate = chain.first();
     let common_name = certificate.and_then(names::common_name);
+    if let (Some(union), [leaf, intermediates @ ..]) = (&loaded.union, chain)
+        && let Signer::FrontProxies =
+            union.signer(leaf, intermediates, UnixTime::now()).map_err(io::Error::other)?
+    {
+        let proxy = FrontProxyCertificate { common_name: common_name.unwrap_or_default() };
+        return Ok((Accepted { stream, common_name: None, certificate: None }, Some(proxy)));
+    }
     if tls.check_address
         && let Some(certificate) = certificate
     {
@@ -49,5 +71,5 @@ where
         checked.map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
     }
     let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-    Ok(Accepted { stream, common_name, certificate })
+    Ok((Accepted { stream, common_name, certificate }, None))
 }

@@ -6,6 +6,7 @@
 mod accept;
 mod address;
 mod client;
+mod front_proxy;
 mod load;
 mod names;
 mod options;
@@ -19,8 +20,10 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
+pub(crate) use accept::accept_with_front_proxy;
 pub use accept::{Accepted, accept};
 pub use client::PeerClientTls;
+pub use front_proxy::FrontProxyCertificate;
 pub use load::{Identity, identity as load_identity};
 pub use options::{KeyFiles, TlsOptions};
 pub use server::ServerTls;

@@ -118,6 +118,7 @@ macro_rules! inner_signatures {
         }
     };
 }
+pub(super) use inner_signatures;
 
 /// Applies the restrictions after `inner` has verified the certificate.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! The authenticator chain: client certificates, bearer tokens, anonymous.
+//! The authenticator chain: front proxies, client certificates, bearer tokens, anonymous.
 //!
 //! Upstream: `pkg/kubeapiserver/authenticator`.
 
@@ -16,10 +16,12 @@ use skiff_streaming::websocket;
 use super::bootstrap::{self, BootstrapToken};
 use super::config::{ConfigFile, files};
 use super::jwt::Jwt;
+use super::metrics::{self, History};
 use super::oidc::Issuers;
+use super::request_header::{self, AUTH_PROXY, FrontProxyName};
 use super::service_accounts::Validator;
 use super::token::{Authenticated, TokenError, intersection};
-use super::{AuthenticationConfig, Tokens, User};
+use super::{AuthenticationConfig, AuthenticationConfigError, Tokens, User};
 use crate::error::{Error, Result};
 use crate::lister::Listers;
 use crate::object;
@@ -30,6 +32,8 @@ use crate::resource::Registry;
 const MAX_TOKEN_BYTES: usize = 64 << 10;
 /// The polling interval of the `authentication-config` file.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before a changed file is tried again whose new issuer could not be reached.
+const RELOAD_RETRY: Duration = Duration::from_secs(10);
 /// Rate limit for logging rejected tokens, which any client can send.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -50,7 +54,19 @@ pub struct Authenticator {
     config: AuthenticationConfig,
     /// The OIDC issuers, replaced when the configuration file changes.
     oidc: RwLock<Issuers>,
+    reloads: Mutex<History>,
     last_logged: Mutex<Option<Instant>>,
+}
+
+/// Why a changed `authentication-config` is not used.
+#[derive(Debug, thiserror::Error)]
+enum ReloadError {
+    #[error(transparent)]
+    Invalid(#[from] AuthenticationConfigError),
+    #[error(transparent)]
+    Aborted(#[from] tokio::task::JoinError),
+    #[error("the keys of the issuer {0} could not be fetched; retrying")]
+    Unreachable(String),
 }
 
 /// The result of authenticating a bearer token.
@@ -81,6 +97,7 @@ impl Authenticator {
             registry,
             config: config.clone(),
             oidc: RwLock::new(config.oidc.clone()),
+            reloads: Mutex::new(History::new(config.file.as_ref().map(|file| metrics::hash(&file.text)))),
             last_logged: Mutex::default(),
         }
     }
@@ -95,6 +112,7 @@ impl Authenticator {
         // Texts of the file; none where it could not be read.
         let mut handled = file.map(|file| file.text.clone());
         let mut previous = handled.clone();
+        let mut retry: Option<Instant> = None;
         loop {
             self.oidc.read().refresh();
             tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -106,27 +124,47 @@ impl Authenticator {
             let text = read.as_ref().ok().cloned();
             // Two identical reads show that the file is not half written: its first half may be valid without its
             // rules.
-            if text == previous && text != handled {
-                handled = text.clone();
-                match read {
+            if text == previous && (text != handled || retry.is_some_and(|due| due <= Instant::now())) {
+                let reloaded = match read {
                     Ok(text) => self.reload(file.clone(), text).await,
-                    Err(error) => tracing::error!(%error, "failed to reload authentication-config"),
+                    Err(error) => Err(error.into()),
+                };
+                retry = matches!(reloaded, Err(ReloadError::Unreachable(_)))
+                    .then(|| Instant::now() + RELOAD_RETRY);
+                if let (Err(error), true) = (reloaded, text != handled) {
+                    self.reloads.lock().fail();
+                    tracing::error!(%error, "failed to reload authentication-config");
                 }
+                handled = text.clone();
             }
             previous = text;
         }
     }
 
-    async fn reload(&self, file: ConfigFile, text: String) {
+    /// The current issuers stay until the new ones have keys: a wrong CA or URL must not lock their users out.
+    async fn reload(&self, file: ConfigFile, text: String) -> Result<(), ReloadError> {
         let current = self.oidc.read().clone();
-        match tokio::task::spawn_blocking(move || file.reload(&text, &current)).await {
-            Ok(Ok(issuers)) => {
-                *self.oidc.write() = issuers;
-                tracing::info!("reloaded authentication-config");
-            }
-            Ok(Err(error)) => tracing::error!(%error, "failed to reload authentication-config"),
-            Err(error) => tracing::error!(%error, "failed to reload authentication-config"),
+        let (known, hash) = (current.clone(), metrics::hash(&text));
+        let issuers = tokio::task::spawn_blocking(move || file.reload(&text, &known)).await??;
+        if let Some(url) = issuers.first_unreachable(&current).await {
+            return Err(ReloadError::Unreachable(url));
         }
+        self.reloads.lock().succeed(hash);
+        *self.oidc.write() = issuers;
+        tracing::info!("reloaded authentication-config");
+        Ok(())
+    }
+
+    /// Its series for `/metrics`.
+    pub(crate) fn metrics(&self, server_id: &str) -> String {
+        let issuers = self.oidc.read().clone();
+        // Only an invalid name fails, and the names are constants.
+        metrics::render(server_id, &self.reloads.lock(), issuers.fetches()).unwrap_or_default()
+    }
+
+    /// `requestheader-allowed-names`.
+    pub(crate) fn front_proxy_names(&self) -> &[String] {
+        &self.config.front_proxy_names
     }
 
     /// Authenticates a request by the first of its credentials that is valid.
@@ -140,12 +178,19 @@ impl Authenticator {
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<User> {
+        let proxy = extensions.get::<FrontProxyName>();
+        if proxy
+            .is_some_and(|FrontProxyName(name)| name == AUTH_PROXY || self.front_proxy_names().contains(name))
+            && let Some(user) = request_header::user(headers)
+        {
+            return Ok(user);
+        }
         let certificate = extensions.get::<X509Identity>();
         if let Some(X509Identity { name, groups }) = certificate.filter(|identity| !identity.name.is_empty())
         {
             return Ok(User::known(name, groups.clone()));
         }
-        let mut has_credentials = certificate.is_some();
+        let mut has_credentials = certificate.is_some() || proxy.is_some();
         for token in [header_token(headers), websocket_token(headers)].into_iter().flatten() {
             if let Some(user) = self.by_token(listers, &token, &[]).await? {
                 return Ok(user);

@@ -71,6 +71,10 @@ impl Default for AuthorizationConfig {
 }
 
 impl AuthorizationConfig {
+    pub(crate) fn has_webhook(&self) -> bool {
+        self.modes().iter().any(Mode::is_webhook)
+    }
+
     fn new(modes: Vec<Mode>, file: Option<(PathBuf, String)>) -> AuthorizationConfig {
         AuthorizationConfig { modes: RwLock::new(modes.into()), file }
     }

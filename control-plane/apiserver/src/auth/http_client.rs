@@ -1,18 +1,22 @@
 //! HTTP requests to OIDC issuers and webhooks, bounded in time and size.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use reqwest::{ClientBuilder, RequestBuilder, StatusCode, Url};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use reqwest::{ClientBuilder, RequestBuilder, StatusCode};
 use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde::de::DeserializeOwned;
 use skiff_tls::https::{self, BodyError};
 
-use crate::webhook::{client_tls, error_chain};
+use crate::client_config::is_loopback;
+use crate::webhook::{Transport, client_tls, error_chain};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+const ACCEPT: HeaderValue = HeaderValue::from_static("application/json, */*");
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// A failed fetch. No variant includes the body, which may contain a token.
@@ -59,21 +63,6 @@ impl From<reqwest::Error> for FetchError {
     }
 }
 
-pub(super) fn is_loopback(url: &str) -> bool {
-    let Ok(url) = Url::parse(url) else { return false };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// A client for `url`, with `ca` and `identity` as [`client_tls`] takes them.
-pub(super) fn client(
-    url: &str,
-    ca: Option<&[u8]>,
-    identity: Option<(&[u8], &[u8])>,
-) -> Result<ClientBuilder, ClientError> {
-    Ok(builder(url, tls(ca, identity)?))
-}
-
 /// [`client_tls`], but a bundle without a certificate is an error.
 pub(super) fn tls(ca: Option<&[u8]>, identity: Option<(&[u8], &[u8])>) -> Result<ClientConfig, ClientError> {
     if ca.is_some_and(|ca| !ca.is_empty() && CertificateDer::pem_slice_iter(ca).next().is_none()) {
@@ -89,7 +78,7 @@ pub(super) fn builder(url: &str, tls: ClientConfig) -> ClientBuilder {
 }
 
 pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, FetchError> {
-    let response = request.header(reqwest::header::ACCEPT, "application/json, */*").send().await?;
+    let response = request.header(header::ACCEPT, ACCEPT).send().await?;
     if !response.status().is_success() {
         return Err(FetchError::Status(response.status()));
     }
@@ -97,6 +86,28 @@ pub(super) async fn json<T: DeserializeOwned>(request: RequestBuilder) -> Result
         BodyError::TooLarge(_) => FetchError::TooLarge,
         BodyError::Transport(error) => error.into(),
     })?;
-    serde_json::from_slice(&body)
+    parse(&body)
+}
+
+/// The body of a GET.
+pub(super) async fn get(transport: &Transport, url: &str) -> Result<Bytes, FetchError> {
+    let fetch = async {
+        let headers = HeaderMap::from_iter([(header::ACCEPT, ACCEPT)]);
+        let response =
+            transport.send(Method::GET, url, headers, Bytes::new()).await.map_err(FetchError::Connection)?;
+        if !response.status().is_success() {
+            return Err(FetchError::Status(response.status()));
+        }
+        match Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await {
+            Ok(body) => Ok(body.to_bytes()),
+            Err(error) if error.is::<LengthLimitError>() => Err(FetchError::TooLarge),
+            Err(error) => Err(FetchError::Connection(error_chain(&*error))),
+        }
+    };
+    tokio::time::timeout(TIMEOUT, fetch).await.map_err(|_| FetchError::Timeout)?
+}
+
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, FetchError> {
+    serde_json::from_slice(body)
         .map_err(|error| FetchError::Json { line: error.line(), column: error.column() })
 }

@@ -1,6 +1,8 @@
 //! Reads kubeconfig files. Upstream: `client-go/tools/clientcmd`.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,6 +14,7 @@ use serde::de::IgnoredAny;
 
 use super::config::files;
 use super::{AuthenticationConfigError as ConfigError, http_client};
+use crate::client_config::Credentials;
 
 /// The server and the credentials of one context. Upstream: `rest.Config`.
 #[non_exhaustive]
@@ -108,39 +111,79 @@ pub fn load(paths: &[&Path], context: Option<&str>, purpose: &str) -> Result<Res
         "" => Named::default(),
         name => find(config.users, "user", name)?,
     };
-    let unsupported = [
-        ("tls-server-name", cluster.tls_server_name),
-        ("exec", user.exec),
-        ("auth-provider", user.auth_provider),
-        ("as", user.r#as),
-    ];
-    if let Some((field, _)) = unsupported.iter().find(|(_, given)| given.is_some()) {
-        return Err(malformed(format!("{field} is not supported for {purpose}")));
+    if cluster.tls_server_name.is_some() {
+        return Err(malformed(format!("tls-server-name is not supported for {purpose}")));
     }
+    let credentials = credentials(&user_file, &user, purpose)?;
     let server = Url::parse(&cluster.server).ok().filter(|url| ["https", "http"].contains(&url.scheme()));
     let server = server.ok_or_else(|| malformed("server must be an https or http URL".to_owned()))?;
 
     let (data, file) = (&cluster.certificate_authority_data, &cluster.certificate_authority);
     let ca = pem(&cluster_file, "certificate-authority", data, file)?;
-    let certificate =
-        pem(&user_file, "client-certificate", &user.client_certificate_data, &user.client_certificate)?;
-    let key = pem(&user_file, "client-key", &user.client_key_data, &user.client_key)?;
     if cluster.insecure_skip_tls_verify && !ca.is_empty() {
         return Err(malformed("insecure-skip-tls-verify contradicts certificate-authority".to_owned()));
     }
-    if certificate.is_empty() != key.is_empty() {
-        return Err(malformed("client-certificate and client-key must be given together".to_owned()));
-    }
-    let authorization = authorization(&user_file, &user)?;
     let ca = (!cluster.insecure_skip_tls_verify).then_some(ca.as_slice());
-    let identity = (!key.is_empty()).then_some((certificate.as_slice(), key.as_slice()));
     Ok(RestConfig {
         server,
-        tls: http_client::tls(ca, identity).map_err(|error| malformed(error.to_string()))?,
+        tls: http_client::tls(ca, credentials.identity()).map_err(|error| malformed(error.to_string()))?,
         insecure_skip_tls_verify: cluster.insecure_skip_tls_verify,
-        authorization,
+        authorization: credentials.authorization,
         proxy_url: Some(cluster.proxy_url).filter(|url| !url.is_empty()),
     })
+}
+
+/// The users of a kubeconfig, each named after the webhooks that get its credentials. Upstream:
+/// `AuthenticationInfoResolver`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct WebhookUsers(HashMap<String, Arc<Credentials>>);
+
+impl WebhookUsers {
+    pub(crate) fn load(path: &Path) -> Result<WebhookUsers, ConfigError> {
+        let (config, mut users) = (merge(&[path])?, HashMap::new());
+        for Named { name, user, .. } in config.users {
+            let credentials = credentials(path, &user, "admission webhooks")?;
+            http_client::tls(None, credentials.identity())
+                .map_err(|error| ConfigError::malformed(path, error))?;
+            users.insert(name, Arc::new(credentials));
+        }
+        let current = config
+            .contexts
+            .iter()
+            .find(|entry| !entry.name.is_empty() && entry.name == config.current_context);
+        if let Some(fallback) = current.and_then(|entry| users.get(&entry.context.user)).cloned() {
+            users.entry("*".to_owned()).or_insert(fallback);
+        }
+        Ok(WebhookUsers(users))
+    }
+
+    /// The most specific user for `host:port`. A name may begin with `*.`, and may leave out port 443.
+    pub(crate) fn of(&self, authority: &str) -> Option<Arc<Credentials>> {
+        let find = |name: &str| {
+            let mut wildcards = name.match_indices('.').map(|(at, _)| format!("*{}", &name[at..]));
+            self.0.get(name).or_else(|| wildcards.find_map(|wildcard| self.0.get(&wildcard)))
+        };
+        [Some(authority), authority.strip_suffix(":443"), Some("*")]
+            .into_iter()
+            .flatten()
+            .find_map(find)
+            .cloned()
+    }
+}
+
+fn credentials(file: &Path, user: &AuthInfo, purpose: &str) -> Result<Credentials, ConfigError> {
+    let unsupported = [("exec", user.exec), ("auth-provider", user.auth_provider), ("as", user.r#as)];
+    if let Some((field, _)) = unsupported.iter().find(|(_, given)| given.is_some()) {
+        return Err(ConfigError::malformed(file, format!("{field} is not supported for {purpose}")));
+    }
+    let certificate =
+        pem(file, "client-certificate", &user.client_certificate_data, &user.client_certificate)?;
+    let key = pem(file, "client-key", &user.client_key_data, &user.client_key)?;
+    if certificate.is_empty() != key.is_empty() {
+        return Err(ConfigError::malformed(file, "client-certificate and client-key must be given together"));
+    }
+    let client_certificate = (!key.is_empty()).then_some((certificate, key));
+    Ok(Credentials { authorization: authorization(file, user)?, client_certificate })
 }
 
 fn merge(paths: &[&Path]) -> Result<Kubeconfig, ConfigError> {

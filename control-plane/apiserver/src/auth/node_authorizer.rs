@@ -218,7 +218,8 @@ mod tests {
     #[tokio::test]
     async fn a_volumes_secret_is_granted_while_a_pod_of_the_node_claims_it() {
         let (registry, storage) = (Registry::builtin(), Storage::new(crate::testing::store()));
-        let webhooks = Arc::new(WebhookClient::new(&registry, Default::default()).unwrap());
+        let webhooks =
+            Arc::new(WebhookClient::new(&registry, Default::default(), Default::default()).unwrap());
         let caches = Caches::new(storage.clone(), webhooks, tokio::sync::watch::channel(false).1);
         let nodes = Nodes::new(&registry, &caches).unwrap();
         let put = async |prefix: &str, key: &str, at: i64, object: Value| {

@@ -6,13 +6,13 @@ use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Proxy, Url};
 
 use crate::auth::{AuthenticationConfigError as ConfigError, http_client, kubeconfig};
+use crate::client_config::is_loopback;
 
 /// The webhook's URL, and a client with the credentials for it.
 pub(crate) fn load(path: &Path, purpose: &str) -> Result<(Url, Client), ConfigError> {
     let config = kubeconfig::load(&[path], None, purpose)?;
     let url = config.server;
-    if !http_client::is_loopback(url.as_str()) && (url.scheme() == "http" || config.insecure_skip_tls_verify)
-    {
+    if !is_loopback(url.as_str()) && (url.scheme() == "http" || config.insecure_skip_tls_verify) {
         tracing::warn!(file = %path.display(), "the identity of {purpose} is not verified");
     }
     let mut builder = http_client::builder(url.as_str(), config.tls);

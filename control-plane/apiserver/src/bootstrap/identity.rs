@@ -48,6 +48,7 @@ impl ApiServer {
     /// The only server writes a Lease that does not expire, so that an idle cluster writes nothing.
     async fn hold_identity_lease(&self, hostname: &str) {
         let name = lease_name(hostname);
+        let _ = self.id.set(name.clone());
         let holder = format!("{name}_{}", object::uid());
         let mut metadata = json!({ "name": name, "labels": { LABEL_IDENTITY: COMPONENT } });
         if hostname.len() <= 63 {

@@ -1,4 +1,4 @@
-//! Proxies requests to aggregated API servers.
+//! Proxies requests to aggregated API servers, and to peers.
 //!
 //! Upstream: `k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go`.
 
@@ -17,10 +17,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
 
-use crate::aggregation::ApiService;
 use crate::auth::{User, remove_websocket_token};
 use crate::client_config::WebhookClientConfig;
 use crate::error::{Error, Result};
+use crate::resource::Resource;
 use crate::server::ApiServer;
 
 /// Timeout for the backend's response headers.
@@ -38,34 +38,45 @@ const HOP_BY_HOP: [HeaderName; 6] = [
 ];
 /// The characters that are not percent-encoded in a header name.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// Marks a request that a peer has passed on, so that it goes no further.
+const PEER_PROXIED: &str = "x-kubernetes-peer-proxied";
+
+pub(super) fn unavailable(endpoint: &WebhookClientConfig, why: &str) -> Error {
+    tracing::debug!(backend = endpoint.url(), why, "failed to proxy a request");
+    Error::new(503, "ServiceUnavailable", "service unavailable")
+}
 
 impl ApiServer {
+    /// Proxies a request for a resource that this server does not serve; 404 if no other does.
+    pub(super) async fn forward_to_peer(
+        &self,
+        resource: &Resource,
+        user: &User,
+        mut parts: Parts,
+        body: Body,
+        is_long_running: bool,
+    ) -> Result<Response> {
+        if parts.headers.insert(PEER_PROXIED, HeaderValue::from_static("true")).is_some() {
+            return Err(Error::unknown_resource());
+        }
+        let peer = self.peer_serving(resource).await?.ok_or_else(Error::unknown_resource)?;
+        self.forward(&peer, user, parts, body, is_long_running).await
+    }
+
     /// Proxies a request to an aggregated API server. A long-running response is cut off at shutdown.
     ///
     /// # Errors
-    /// 503 if the backend is unavailable; 504 on timeout.
+    /// 503 if the backend is unavailable; 504 on timeout; 502 for a redirect.
     pub(crate) async fn forward(
         &self,
-        api_service: &ApiService,
         endpoint: &WebhookClientConfig,
         user: &User,
         mut parts: Parts,
         body: Body,
         is_long_running: bool,
     ) -> Result<Response> {
-        let unavailable = |why: &str| {
-            tracing::debug!(
-                path = api_service.path(),
-                why,
-                "failed to proxy a request to an aggregated API server"
-            );
-            Error::new(503, "ServiceUnavailable", "service unavailable")
-        };
-        if !api_service.is_available {
-            return Err(unavailable("the APIService is unavailable"));
-        }
         let client = self.webhook_client.transport(&self.engine.caches, endpoint).await;
-        let client = client.map_err(|why| unavailable(&why.message))?;
+        let client = client.map_err(|why| unavailable(endpoint, &why.message))?;
         let upgrade = parts.headers.get(header::UPGRADE).cloned();
         let upgrade = parts.extensions.remove::<OnUpgrade>().zip(upgrade);
         set_identity_headers(&mut parts.headers, user)?;
@@ -86,6 +97,10 @@ impl ApiServer {
         })?;
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return self.connect(upgrade.map(|(upgrade, _)| upgrade), answer);
+        }
+        // The client would follow it with its credentials (CVE-2022-3172).
+        if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {
+            return Err(Error::new(502, "InternalError", "the backend's redirect is not passed on"));
         }
         let mut response = answer;
         for name in HOP_BY_HOP {

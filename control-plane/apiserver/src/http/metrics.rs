@@ -223,7 +223,9 @@ impl ApiServer {
             OBJECTS.with_label_values(&[&resource]).set(i64::try_from(objects).unwrap_or(i64::MAX));
         }
         self.update_component_metrics();
-        page(skiff_metrics::render(|_| true))
+        let mut text = skiff_metrics::render(|_| true);
+        text.extend(self.id.get().map(|id| self.authenticator.metrics(id)));
+        page(text)
     }
 
     /// Sets the gauges that are also on the pages of the controller manager and the scheduler.

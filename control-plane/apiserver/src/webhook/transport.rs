@@ -1,7 +1,6 @@
-//! Pooled HTTPS connections to a webhook or an aggregated API: direct, or through the nodes of its pods.
+//! Pooled HTTPS connections to a webhook or an aggregated API: direct, through the nodes of its pods, or through a proxy.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,10 +18,9 @@ use hyper_util::client::legacy::connect::{Connected, Connection as Pooled};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 
 use super::{CONNECT_TIMEOUT, ReadyEndpoint, error_chain};
-use crate::egress::{Connection, NodeDialer, handshake};
+use crate::egress::{Connection, Dialer, NodeDialer, handshake};
 
 /// Sends requests.
 #[derive(Clone)]
@@ -32,13 +30,21 @@ pub(crate) enum Transport {
     Tunnelled(Box<Client<Connector, Full<Bytes>>>),
 }
 
+impl std::fmt::Debug for Transport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Transport").finish_non_exhaustive()
+    }
+}
+
 impl Transport {
-    pub(super) fn tunnelled(
-        dialer: Arc<dyn NodeDialer>,
+    /// Without endpoints, it connects to the host of each URL.
+    pub(crate) fn tunnelled(
+        nodes: Option<Arc<dyn NodeDialer>>,
+        direct: Dialer,
         endpoints: &[ReadyEndpoint],
         tls: ClientConfig,
     ) -> Transport {
-        let connector = Connector { dialer, endpoints: endpoints.into(), tls: Arc::new(tls) };
+        let connector = Connector { nodes, direct, endpoints: endpoints.into(), tls: Arc::new(tls) };
         let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
         Transport::Tunnelled(Box::new(client))
     }
@@ -70,7 +76,8 @@ impl Transport {
 /// Connects to one of a Service's endpoints.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    dialer: Arc<dyn NodeDialer>,
+    nodes: Option<Arc<dyn NodeDialer>>,
+    direct: Dialer,
     endpoints: Arc<[ReadyEndpoint]>,
     tls: Arc<ClientConfig>,
 }
@@ -78,23 +85,26 @@ pub(crate) struct Connector {
 impl Connector {
     /// Tries the endpoints whose nodes are connected through their tunnels, then all directly: a node allows only
     /// the addresses that it knows as its pods'.
-    async fn dial(&self) -> io::Result<Connection> {
+    async fn dial(&self, uri: &Uri) -> io::Result<Connection> {
+        if self.endpoints.is_empty() {
+            let target = format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443));
+            return tokio::time::timeout(CONNECT_TIMEOUT, self.direct.dial(&target)).await?;
+        }
         let tunnelled = self.endpoints.iter().filter_map(|endpoint| {
-            let node = endpoint.node.as_deref().filter(|node| self.dialer.is_connected(node))?;
-            Some((Some(node), endpoint.address))
+            let nodes = self.nodes.as_ref()?;
+            let node = endpoint.node.as_deref().filter(|node| nodes.is_connected(node))?;
+            Some((Some((nodes, node)), endpoint.address))
         });
         let direct = self.endpoints.iter().map(|endpoint| (None, endpoint.address));
-        let attempts: Vec<(Option<&str>, SocketAddr)> = tunnelled.chain(direct).collect();
+        let attempts: Vec<_> = tunnelled.chain(direct).collect();
         let share = CONNECT_TIMEOUT / attempts.len().max(1) as u32;
         let mut failures = Vec::new();
         for (node, address) in attempts {
             let attempt = async {
-                let Some(node) = node else {
-                    let stream = TcpStream::connect(address).await?;
-                    stream.set_nodelay(true)?;
-                    return Ok(Box::new(stream) as Connection);
-                };
-                self.dialer.dial(node, address).await
+                match node {
+                    Some((nodes, node)) => nodes.dial(node, address).await,
+                    None => self.direct.dial(&address.to_string()).await,
+                }
             };
             match tokio::time::timeout(share, attempt).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(connection) => return Ok(connection),
@@ -118,8 +128,9 @@ impl tower_service::Service<Uri> for Connector {
         let connector = self.clone();
         async move {
             let name =
-                ServerName::try_from(uri.host().unwrap_or_default().to_owned()).map_err(io::Error::other)?;
-            let secured = handshake(connector.tls.clone(), name, connector.dial().await?);
+                ServerName::try_from(uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned())
+                    .map_err(io::Error::other)?;
+            let secured = handshake(connector.tls.clone(), name, connector.dial(&uri).await?);
             Ok(Stream(TokioIo::new(tokio::time::timeout(CONNECT_TIMEOUT, secured).await??)))
         }
         .boxed()

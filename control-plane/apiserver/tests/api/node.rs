@@ -150,6 +150,7 @@ fn kubelet(mut request: Request) -> Response {
             () if query.contains("previous") => {
                 (StatusCode::BAD_REQUEST, "no previous container\n").into_response()
             }
+            () if query.contains("tailLines=401") => StatusCode::UNAUTHORIZED.into_response(),
             () if query.contains("follow") => {
                 Body::from_stream(line.chain(stream::pending())).into_response()
             }

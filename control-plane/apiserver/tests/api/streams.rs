@@ -136,6 +136,8 @@ async fn logs_come_from_the_kubelet_over_http_and_websocket() {
     }
     assert_eq!(websocket(&server, "p/log", "other.k8s.io").await.unwrap_err().0, 400);
 
+    assert_eq!(server.get(&format!("{PODS}/p/log?tailLines=401")).await.code, 401);
+
     *node.ca.lock() = rcgen::generate_simple_self_signed(["n1".to_owned()]).unwrap().cert.pem();
     let refused = server.get(&format!("{PODS}/p/log")).await;
     assert!(refused.bad().2.contains("invalid peer certificate"), "{}", refused.body);

@@ -1,5 +1,6 @@
 //! The authentication flags of kube-apiserver. Upstream: pkg/kubeapiserver/options/authentication.go.
 
+mod egress;
 mod error;
 pub(super) mod files;
 mod structured;
@@ -18,16 +19,18 @@ use super::oidc::{Algorithm, ClaimValidationRule, Issuers, JwtAuthenticatorSpec,
 use super::token_file::TokenFile;
 use super::token_webhook::TokenWebhook;
 use super::tokens::{MAX_SECONDS, TokenSettings};
+use crate::egress::Dialers;
 
 type Result<T> = std::result::Result<T, AuthenticationConfigError>;
 
-const FLAGS: [&str; 22] = [
+const FLAGS: [&str; 24] = [
     "anonymous-auth",
     "api-audiences",
     "authentication-config",
     "authentication-token-webhook-cache-ttl",
     "authentication-token-webhook-config-file",
     "authentication-token-webhook-version",
+    "egress-selector-config-file",
     "oidc-ca-file",
     "oidc-client-id",
     "oidc-groups-claim",
@@ -37,6 +40,7 @@ const FLAGS: [&str; 22] = [
     "oidc-signing-algs",
     "oidc-username-claim",
     "oidc-username-prefix",
+    "requestheader-allowed-names",
     "service-account-extend-token-expiration",
     "service-account-issuer",
     "service-account-jwks-uri",
@@ -61,6 +65,9 @@ pub struct AuthenticationConfig {
     pub(super) oidc: Issuers,
     pub(super) file: Option<ConfigFile>,
     pub(super) webhook: Option<Arc<TokenWebhook>>,
+    /// `requestheader-allowed-names`.
+    pub(super) front_proxy_names: Vec<String>,
+    pub(crate) egress: Dialers,
 }
 
 impl Default for AuthenticationConfig {
@@ -73,6 +80,8 @@ impl Default for AuthenticationConfig {
             oidc: Issuers::default(),
             file: None,
             webhook: None,
+            front_proxy_names: Vec::new(),
+            egress: Dialers::default(),
         }
     }
 }
@@ -96,6 +105,12 @@ impl AuthenticationConfig {
             service_account_lookup: flags.boolean("service-account-lookup")?.unwrap_or(true),
             token_file: flags.path("token-auth-file").map(TokenFile::load).transpose()?.map(Arc::new),
             webhook: webhook(flags)?.map(Arc::new),
+            front_proxy_names: flags.list("requestheader-allowed-names").map(str::to_owned).collect(),
+            egress: flags
+                .path("egress-selector-config-file")
+                .map(egress::load)
+                .transpose()?
+                .unwrap_or_default(),
             ..AuthenticationConfig::default()
         };
         let has_oidc_flags = flags.0.iter().any(|(name, _)| name.starts_with("oidc-") && Self::knows(name));
@@ -106,7 +121,7 @@ impl AuthenticationConfig {
                 return Err(AuthenticationConfigError::Conflict(why));
             }
             Some(path) => {
-                let (file, issuers) = ConfigFile::load(path, reserved)?;
+                let (file, issuers) = ConfigFile::load(path, reserved, &config.egress)?;
                 (config.file, config.oidc) = (Some(file), issuers);
             }
             None if has_oidc_flags => config.oidc = oidc(flags, reserved)?,
@@ -124,6 +139,10 @@ impl AuthenticationConfig {
             (None, None) => {}
         }
         Ok(config)
+    }
+
+    pub(crate) fn has_webhook(&self) -> bool {
+        self.webhook.is_some()
     }
 }
 
@@ -269,5 +288,5 @@ fn oidc(flags: Flags<'_>, reserved_issuers: &[String]) -> Result<Issuers> {
     if algorithms.is_empty() {
         algorithms.push(Algorithm::Rs256);
     }
-    Issuers::compile(vec![spec], &algorithms, reserved_issuers, &Issuers::default())
+    Issuers::compile(vec![spec], &algorithms, reserved_issuers, &Dialers::default(), &Issuers::default())
 }

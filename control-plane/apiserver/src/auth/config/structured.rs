@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::{AuthenticationConfigError as ConfigError, files};
 use crate::auth::oidc::{Algorithm, Issuers, JwtAuthenticatorSpec};
+use crate::egress::Dialers;
 use crate::error::Cause;
 
 const KIND: &str = "AuthenticationConfiguration";
@@ -60,18 +61,23 @@ pub(in crate::auth) struct ConfigFile {
     pub(super) anonymous: Option<Anonymous>,
     /// The issuers of service account tokens, which no JWT authenticator may name.
     reserved_issuers: Vec<String>,
+    egress: Dialers,
 }
 
 impl ConfigFile {
     pub(super) fn load(
         path: &Path,
         reserved_issuers: &[String],
+        egress: &Dialers,
     ) -> Result<(ConfigFile, Issuers), ConfigError> {
         let text = files::read_text(path)?;
         let AuthenticationConfiguration { jwt, anonymous, .. } = decode(path, &text)?;
-        let issuers = Issuers::compile(jwt, &Algorithm::ALL, reserved_issuers, &Issuers::default())?;
+        let issuers = Issuers::compile(jwt, &Algorithm::ALL, reserved_issuers, egress, &Issuers::default())?;
         let reserved_issuers = reserved_issuers.to_vec();
-        Ok((ConfigFile { path: path.to_owned(), text, anonymous, reserved_issuers }, issuers))
+        Ok((
+            ConfigFile { path: path.to_owned(), text, anonymous, reserved_issuers, egress: egress.clone() },
+            issuers,
+        ))
     }
 
     /// The issuers of a later text of the file. Those that are in `current` too keep their keys.
@@ -81,7 +87,7 @@ impl ConfigFile {
             let cause = Cause::forbidden("anonymous", "changed from initial configuration file");
             return Err(ConfigError::Invalid(vec![cause]));
         }
-        Issuers::compile(jwt, &Algorithm::ALL, &self.reserved_issuers, current)
+        Issuers::compile(jwt, &Algorithm::ALL, &self.reserved_issuers, &self.egress, current)
     }
 }
 

@@ -54,7 +54,9 @@ impl ClaimMapper {
             groups: input.groups(self.groups.as_ref())?,
             ..User::default()
         };
-        if user.name.is_empty() {
+        // As upstream, a claim that is taken as it is may be empty. No binding can name such a user.
+        let is_verbatim = matches!(&self.username, Some(Mapping::Claim { prefix, .. }) if prefix.is_empty());
+        if user.name.is_empty() && !is_verbatim {
             return Err(OidcError::Claim { name: "username".to_owned(), expected: "a non-empty string" });
         }
         let is_email = matches!(&self.username, Some(Mapping::Claim { name, .. }) if name == "email");

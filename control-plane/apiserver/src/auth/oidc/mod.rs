@@ -12,6 +12,7 @@ mod spec;
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use serde_json::Value;
 
 use self::claims::ClaimMapper;
@@ -19,9 +20,10 @@ pub(super) use self::jwk::Algorithm;
 use self::provider::Provider;
 pub(super) use self::spec::{ClaimValidationRule, JwtAuthenticatorSpec, PrefixedMapping};
 use super::jwt::Jwt;
+use super::metrics::{self, History};
 use super::{AuthenticationConfigError, User};
+use crate::egress::Dialers;
 use crate::error::Cause;
-use crate::object;
 
 const MAX_ISSUERS: usize = 64;
 /// How far an issuer's clock may be ahead.
@@ -74,6 +76,7 @@ impl Issuers {
         specs: Vec<JwtAuthenticatorSpec>,
         algorithms: &[Algorithm],
         reserved: &[String],
+        egress: &Dialers,
         previous: &Issuers,
     ) -> Result<Issuers, AuthenticationConfigError> {
         if specs.len() > MAX_ISSUERS {
@@ -90,11 +93,10 @@ impl Issuers {
             let earlier = specs[..index].iter().map(|spec| &spec.issuer);
             issuer.validate(&format!("{path}.issuer"), earlier, reserved, &mut causes);
             let mapper = spec.compile(&path, &mut causes);
-            if !causes.is_empty() {
-                continue;
-            }
+            let dialer = issuer.dialer(&format!("{path}.issuer"), egress).map_err(|cause| causes.push(cause));
+            let (Ok(dialer), true) = (dialer, causes.is_empty()) else { continue };
             let known = previous.0.iter().map(|known| &known.provider).find(|known| known.serves(issuer));
-            match known.cloned().map_or_else(|| Provider::new(issuer).map(Arc::new), Ok) {
+            match known.cloned().map_or_else(|| Provider::new(issuer, dialer).map(Arc::new), Ok) {
                 Ok(provider) => authenticators.push(JwtAuthenticator {
                     provider,
                     audiences: issuer.audiences.clone(),
@@ -122,6 +124,20 @@ impl Issuers {
         self.0.iter().for_each(|authenticator| authenticator.provider.refresh_if_stale());
     }
 
+    /// Fetches the keys of the issuers that `previous` lacks; returns the URL of one where that fails.
+    pub(super) async fn first_unreachable(&self, previous: &Issuers) -> Option<String> {
+        let mut added: Vec<&Arc<Provider>> = self.0.iter().map(|known| &known.provider).collect();
+        added.retain(|provider| !previous.0.iter().any(|old| Arc::ptr_eq(&old.provider, provider)));
+        let fetches: Vec<_> = added.iter().map(|provider| provider.fetched_keys()).collect();
+        let keys = join_all(fetches).await;
+        added.iter().zip(keys).find(|(_, keys)| keys.is_none()).map(|(provider, _)| provider.url().to_owned())
+    }
+
+    /// The URL of each issuer, and the fetches of its keys.
+    pub(super) fn fetches(&self) -> impl Iterator<Item = (&str, History)> {
+        self.0.iter().map(|known| (known.provider.url(), known.provider.history.read().clone()))
+    }
+
     /// The token's user; `None` if its issuer is not configured.
     pub(super) async fn authenticate(&self, jwt: &Jwt<'_>) -> Result<Option<User>, OidcError> {
         let issuer = match jwt.issuer() {
@@ -139,7 +155,7 @@ impl Issuers {
         if !found.iter().any(|audience| authenticator.audiences.contains(audience)) {
             return Err(OidcError::Audience { expected: authenticator.audiences.clone(), found });
         }
-        let now = object::now() as f64;
+        let now = metrics::now();
         if time(&jwt.claims, "exp")? < now {
             return Err(OidcError::Expired);
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use reqwest::Client;
 use reqwest::redirect::Policy;
 use serde::Deserialize;
 use serde_json::Value;
@@ -18,6 +17,9 @@ use super::jwk::{Algorithm, Jwk};
 use super::spec::IssuerSpec;
 use crate::auth::http_client::{self, ClientError, FetchError};
 use crate::auth::jwt::Jwt;
+use crate::auth::metrics::{self, History};
+use crate::egress::Dialer;
+use crate::webhook::Transport;
 
 /// Minimum interval between fetches, however many tokens name unknown keys.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
@@ -62,7 +64,9 @@ pub(super) struct Provider {
     url: String,
     discovery_url: String,
     certificate_authority: String,
-    client: Client,
+    egress_selector_type: String,
+    transport: Transport,
+    pub(super) history: RwLock<History>,
     /// None until a fetch has succeeded; one that fails leaves them as they are.
     keys: RwLock<Option<Arc<[Jwk]>>>,
     /// Locked during a fetch.
@@ -70,15 +74,22 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    pub(super) fn new(issuer: &IssuerSpec) -> Result<Provider, ClientError> {
+    pub(super) fn new(issuer: &IssuerSpec, dialer: Dialer) -> Result<Provider, ClientError> {
         let discovery_url = issuer.discovery();
-        let client =
-            http_client::client(&discovery_url, Some(issuer.certificate_authority.as_bytes()), None)?;
+        let tls = http_client::tls(Some(issuer.certificate_authority.as_bytes()), None)?;
+        let transport = if dialer.is_proxy() {
+            Transport::tunnelled(None, dialer, &[], tls)
+        } else {
+            let client = http_client::builder(&discovery_url, tls).https_only(true);
+            Transport::Direct(client.redirect(Policy::limited(MAX_REDIRECTS)).build()?)
+        };
         Ok(Provider {
             url: issuer.url.clone(),
             discovery_url,
             certificate_authority: issuer.certificate_authority.clone(),
-            client: client.https_only(true).redirect(Policy::limited(MAX_REDIRECTS)).build()?,
+            egress_selector_type: issuer.egress_selector_type.clone(),
+            transport,
+            history: RwLock::default(),
             keys: RwLock::default(),
             last_fetch: Arc::default(),
         })
@@ -90,6 +101,7 @@ impl Provider {
 
     pub(super) fn serves(&self, issuer: &IssuerSpec) -> bool {
         self.url == issuer.url
+            && self.egress_selector_type == issuer.egress_selector_type
             && self.discovery_url == issuer.discovery()
             && self.certificate_authority == issuer.certificate_authority
     }
@@ -105,16 +117,19 @@ impl Provider {
         if tried.as_deref().is_some_and(verify) {
             return Ok(());
         }
+        let keys = self.fetched_keys().await.ok_or(OidcError::NoKeys)?;
+        let are_new = tried.is_none_or(|tried| !Arc::ptr_eq(&tried, &keys));
+        if are_new && verify(&keys) { Ok(()) } else { Err(OidcError::Signature) }
+    }
+
+    /// The keys after a fetch, unless the last one was too recent.
+    pub(super) async fn fetched_keys(self: &Arc<Self>) -> Option<Arc<[Jwk]>> {
         let last = self.last_fetch.clone().lock_owned().await;
         if last.as_ref().is_none_or(|last| last.ended.elapsed() >= MIN_INTERVAL) {
             // The outcome of the fetch shows in the keys.
             let _ = self.spawn_fetch(last).await;
-        } else {
-            drop(last);
         }
-        let keys = self.keys.read().clone().ok_or(OidcError::NoKeys)?;
-        let are_new = tried.is_none_or(|tried| !Arc::ptr_eq(&tried, &keys));
-        if are_new && verify(&keys) { Ok(()) } else { Err(OidcError::Signature) }
+        self.keys.read().clone()
     }
 
     pub(super) fn refresh_if_stale(self: &Arc<Self>) {
@@ -133,25 +148,32 @@ impl Provider {
             let fetched = provider.fetch().await;
             *last = Some(Fetch { ended: Instant::now(), succeeded: fetched.is_ok() });
             match fetched {
-                Ok(keys) => *provider.keys.write() = Some(keys),
+                Ok((keys, hash)) => {
+                    provider.history.write().succeed(hash);
+                    *provider.keys.write() = Some(keys);
+                }
                 Err(error) => {
+                    provider.history.write().fail();
                     tracing::warn!(%error, issuer = provider.url, "failed to fetch the OIDC issuer's keys")
                 }
             }
         })
     }
 
-    async fn fetch(&self) -> Result<Arc<[Jwk]>, ProviderError> {
-        let discovery = http_client::json(self.client.get(&self.discovery_url)).await;
+    /// The keys, and the hash of their document.
+    async fn fetch(&self) -> Result<(Arc<[Jwk]>, String), ProviderError> {
+        let discovery = http_client::get(&self.transport, &self.discovery_url)
+            .await
+            .and_then(|body| http_client::parse(&body));
         let Discovery { issuer, jwks_uri } = discovery.map_err(ProviderError::Discovery)?;
         if issuer != self.url {
             return Err(ProviderError::OtherIssuer(issuer.chars().take(256).collect()));
         }
-        let Jwks { keys } =
-            http_client::json(self.client.get(jwks_uri)).await.map_err(ProviderError::Keys)?;
+        let body = http_client::get(&self.transport, &jwks_uri).await.map_err(ProviderError::Keys)?;
+        let Jwks { keys } = http_client::parse(&body).map_err(ProviderError::Keys)?;
         if keys.len() > MAX_KEYS {
             return Err(ProviderError::TooManyKeys);
         }
-        Ok(keys.iter().filter_map(Jwk::parse).collect())
+        Ok((keys.iter().filter_map(Jwk::parse).collect(), metrics::hash(&body)))
     }
 }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use skiff_cel::Expression;
 
 use super::claims::{CLAIMS, ClaimMapper, Mapping, USER, Validation};
+use crate::egress::{Dialer, Dialers};
 use crate::error::Cause;
 
 const BOTH: &str = "claim and expression can't both be set";
@@ -31,7 +32,7 @@ pub(in crate::auth) struct IssuerSpec {
     pub(in crate::auth) certificate_authority: String,
     pub(in crate::auth) audiences: Vec<String>,
     audience_match_policy: String,
-    egress_selector_type: String,
+    pub(super) egress_selector_type: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -146,10 +147,18 @@ impl IssuerSpec {
             _ => Some("audienceMatchPolicy must be MatchAny for multiple audiences"),
         };
         causes.extend(why.map(|why| invalid(field("audienceMatchPolicy"), &self.audience_match_policy, why)));
-        // Issuers are dialed from the server, never through the nodes' tunnels.
-        if !["", "controlplane"].contains(&self.egress_selector_type.as_str()) {
-            let given = &self.egress_selector_type;
-            causes.push(Cause::unsupported(field("egressSelectorType"), given, &["controlplane"]));
+    }
+
+    /// Issuers are dialed from the server, never through the nodes' tunnels.
+    pub(super) fn dialer(&self, path: &str, egress: &Dialers) -> Result<Dialer, Cause> {
+        let field = format!("{path}.egressSelectorType");
+        match self.egress_selector_type.as_str() {
+            "" => Ok(Dialer::Direct),
+            "controlplane" => Ok(egress.control_plane.clone()),
+            "cluster" => egress.cluster.clone().ok_or_else(|| {
+                invalid(field, "cluster", "egress-selector-config-file has no such selection")
+            }),
+            other => Err(Cause::unsupported(field, other, &["cluster", "controlplane"])),
         }
     }
 }

@@ -189,7 +189,9 @@ async fn kubelet_error(response: Response) -> Error {
         (400, text) => Error::bad_request(text),
         (500, text) => Error::internal(text),
         (404 | 503 | 504, text) => Error::from_code(code, text),
-        // A 401 or 403 is about this server's credentials, not the client's.
+        (401, text) => {
+            Error::new(401, "Unauthorized", format!("the kubelet refused this server's certificate: {text}"))
+        }
         (_, text) => bad_gateway(format!("the kubelet returned {code}: {text}")),
     }
 }

@@ -11,11 +11,12 @@ use axum::http::{Method, Request};
 use axum::response::Response;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use skiff_streaming::websocket;
 
 use crate::auth::remove_websocket_token;
-use crate::egress::{Connection, EgressSelector, handshake};
+use crate::egress::{Connection, EgressSelector, EgressSelectorMode, handshake};
 use crate::error::{Error, Result};
 use crate::server::ApiServer;
 use crate::webhook::{client_tls, error_chain};
@@ -55,7 +56,7 @@ impl Backend {
     }
 
     async fn connect(&self, egress: &EgressSelector) -> io::Result<Connection> {
-        let (connection, config, name) = match self {
+        match self {
             Backend::Kubelet { node, ip, port, is_verified } => {
                 let connection = egress.dial_kubelet(node, *ip, *port).await?;
                 let own = egress.nodes.kubelet_credentials().await?;
@@ -66,14 +67,33 @@ impl Backend {
                     client_tls(is_verified.then_some(&own.ca[..]), Some((&own.certificate, &own.key)));
                 // Not every node name is a DNS name to TLS: `123` is not. A kubelet's certificate has both.
                 let name = ServerName::try_from(node.clone()).or_else(|_| ServerName::try_from("localhost"));
-                (connection, config, name.map_err(io::Error::other)?)
+                let config = Arc::new(config.map_err(io::Error::other)?);
+                let secured = handshake(config.clone(), name.map_err(io::Error::other)?, connection).await;
+                let problem = secured.as_ref().err().and_then(certificate_error);
+                match (problem, ip) {
+                    // A virtual kubelet's certificate may name only the address that is dialed.
+                    (
+                        Some(
+                            CertificateError::NotValidForName
+                            | CertificateError::NotValidForNameContext { .. },
+                        ),
+                        Some(ip),
+                    ) if egress.mode == EgressSelectorMode::Disabled => {
+                        handshake(config, (*ip).into(), egress.dial_kubelet(node, Some(*ip), *port).await?)
+                            .await
+                    }
+                    (Some(CertificateError::UnknownIssuer), _) => {
+                        Err(io::Error::other("x509: certificate signed by unknown authority"))
+                    }
+                    _ => secured,
+                }
             }
-            Backend::Address { node, address, is_https: false } => return egress.dial(node, *address).await,
+            Backend::Address { node, address, is_https: false } => egress.dial(node, *address).await,
             Backend::Address { node, address, is_https: true } => {
-                (egress.dial(node, *address).await?, client_tls(None, None), address.ip().into())
+                let config = Arc::new(client_tls(None, None).map_err(io::Error::other)?);
+                handshake(config, address.ip().into(), egress.dial(node, *address).await?).await
             }
-        };
-        handshake(Arc::new(config.map_err(io::Error::other)?), name, connection).await
+        }
     }
 
     fn unreachable(&self, cause: &str) -> Error {
@@ -84,6 +104,13 @@ impl Backend {
             Backend::Address { .. } => format!("error trying to reach service: {cause}"),
         };
         Error::new(503, "ServiceUnavailable", message)
+    }
+}
+
+fn certificate_error(error: &io::Error) -> Option<CertificateError> {
+    match error.get_ref()?.downcast_ref::<rustls::Error>()? {
+        rustls::Error::InvalidCertificate(problem) => Some(problem.clone()),
+        _ => None,
     }
 }
 

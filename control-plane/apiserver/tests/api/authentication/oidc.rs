@@ -16,6 +16,8 @@ use skiff_apiserver::auth::{ServiceKeys, Tokens};
 use skiff_apiserver::object;
 use skiff_test_support::needs::Need;
 use skiff_test_support::wait::expect_that;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpStream, UnixListener};
 
 use super::{API, assert_rejected, file, review, start, whoami};
 use crate::node::eventually;
@@ -149,7 +151,7 @@ async fn flags_describe_one_issuer() {
     for (changes, reason) in [
         (json!({ "aud": "other" }), "expected audience"),
         (json!({ "aud": null }), "expected audience"),
-        (json!({ "exp": object::now() - 5 }), "expired"),
+        (json!({ "exp": object::now() }), "expired"),
         (json!({ "exp": null }), "\"exp\" is missing"),
         (json!({ "nbf": object::now() + 3000 }), "not valid yet"),
         (json!({ "iss": "https://other.example" }), "invalid bearer token"),
@@ -301,4 +303,65 @@ async fn a_changed_file_is_reloaded() {
     })
     .await;
     assert_eq!(whoami(&server, &of_kept).await.unwrap()["username"], "new:jane");
+}
+
+#[tokio::test]
+async fn a_file_with_a_wrong_ca_is_counted_and_locks_nobody_out() {
+    let (key, dir) = (Key::ec(), tempfile::tempdir().unwrap());
+    let issuer = Issuer::start(&[&key]).await;
+    let path = file(&dir, "config", configuration(&[issuer.authenticator()]).to_string());
+    let server = start(&[&format!("authentication-config={path}")]).await;
+    tokio::spawn(server.api.clone().publish_identity("host".to_owned()));
+    let mut changed = issuer.authenticator();
+    changed["issuer"]["certificateAuthority"] = Issuer::start(&[]).await.ca.into();
+    file(&dir, "config", configuration(&[changed]).to_string());
+    for (name, end) in [("automatic_reloads_total", "status=\"failure\"} 1"), ("last_key_set_info", "} 1")] {
+        eventually(name, async || {
+            let page = server.get("/metrics").await.good();
+            let mut series = page.as_str().unwrap().lines().filter(|line| line.contains(name));
+            expect_that(series.any(|line| line.ends_with(end)), |found| *found)
+        })
+        .await;
+    }
+    for name in ["jane", ""] {
+        assert!(whoami(&server, &key.sign(&issuer.claims(json!({ "sub": name })))).await.is_some());
+    }
+}
+
+#[tokio::test]
+async fn an_issuer_is_reached_through_the_proxy_of_its_egress_selection() {
+    let (key, dir) = (Key::ec(), tempfile::tempdir().unwrap());
+    let (issuer, socket) = (Issuer::start(&[&key]).await, dir.path().join("s"));
+    let (listener, target) = (UnixListener::bind(&socket).unwrap(), issuer.url.replace("https://", ""));
+    let (connected, connects) = std::sync::mpsc::channel();
+    let expected = format!("CONNECT {target} HTTP/1.1");
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(client.read_u8().await.unwrap().into());
+            }
+            connected.send(head).unwrap();
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            let mut backend = TcpStream::connect(&target).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut backend).await });
+        }
+    });
+    let egress = |name: &str, protocol: &str| {
+        let connection = json!({ "proxyProtocol": protocol, "transport": { "uds": { "udsName": socket } } });
+        let content = json!({
+            "apiVersion": "apiserver.k8s.io/v1beta1", "kind": "EgressSelectorConfiguration",
+            "egressSelections": [{ "name": name, "connection": connection }],
+        });
+        format!("egress-selector-config-file={}", file(&dir, "egress", content.to_string()))
+    };
+    let mut jwt = issuer.authenticator();
+    jwt["issuer"]["egressSelectorType"] = "cluster".into();
+    let flag = format!("authentication-config={}", file(&dir, "config", configuration(&[jwt]).to_string()));
+    assert!(super::config(&[&flag]).is_err());
+    assert!(super::config(&[&egress("cluster", "GRPC")]).is_err());
+    assert!(super::config(&[&egress("etcd", "HTTPConnect")]).is_err());
+    let server = start(&[&flag, &egress("cluster", "HTTPConnect")]).await;
+    assert!(whoami(&server, &key.sign(&issuer.claims(json!({})))).await.is_some());
+    assert_eq!(connects.try_recv().unwrap().lines().next(), Some(expected.as_str()));
 }
