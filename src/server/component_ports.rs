@@ -31,13 +31,19 @@ pub(super) fn start(
     for serving in
         config.controller_manager.ports.iter().filter(|port| config.components.contains(&port.component))
     {
-        let prefixes: &'static [&'static str] = match serving.component {
-            Component::Controllers => &["leader_election_", "workqueue_"],
-            Component::Scheduler => &["leader_election_", "scheduler_"],
-        };
         let name = serving.component.name();
-        let zpages = ZPages::new(name, skiff_kubelet::VERSION, serving.flags.clone());
-        let router = api::with_identity(server.component_router(prefixes, zpages));
+        let zpages = ZPages::new(
+            name,
+            skiff_kubelet::VERSION,
+            flags(config, serving.component, serving.address, &serving.flags),
+        );
+        let router = api::with_identity(match serving.component {
+            Component::Controllers => server.component_router(&["leader_election_", "workqueue_"], zpages),
+            Component::Scheduler => {
+                let shown = config.controller_manager.scheduler.configz();
+                server.scheduler_router(&["leader_election_", "scheduler_"], zpages, shown)
+            }
+        });
         let tls = TlsOptions {
             server: Some(KeyFiles {
                 cert: pki.file("serving-kube-apiserver", "crt"),
@@ -60,6 +66,28 @@ pub(super) fn start(
         let port = Port { name, router, tls, slots, ..supervisor.clone() };
         tasks.spawn(serve(listener, port, stop.clone()));
     }
+}
+
+/// What `/flagz` shows: the given flags, and the defaults of the port and the leader election.
+fn flags(
+    config: &Config,
+    component: Component,
+    address: SocketAddr,
+    given: &[(String, String)],
+) -> Vec<(String, String)> {
+    let election = config.controller_manager.leader_election(component);
+    let effective = [
+        ("bind-address", address.ip().to_string()),
+        ("secure-port", address.port().to_string()),
+        ("leader-elect", election.leader_elect.to_string()),
+        ("leader-elect-lease-duration", format!("{:?}", election.lease_duration)),
+        ("leader-elect-renew-deadline", format!("{:?}", election.renew_deadline)),
+        ("leader-elect-retry-period", format!("{:?}", election.retry_period)),
+        ("leader-elect-resource-name", election.lease.name),
+        ("leader-elect-resource-namespace", election.lease.namespace),
+    ];
+    let defaults = effective.into_iter().filter(|(name, _)| given.iter().all(|(other, _)| other != name));
+    defaults.map(|(name, value)| (name.to_owned(), value)).chain(given.iter().cloned()).collect()
 }
 
 /// As in Go, an unspecified address stands for both IP families, where the host has both.

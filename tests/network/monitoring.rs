@@ -68,6 +68,11 @@ fn the_control_plane_serves_each_component_its_series_to_authorized_users() {
             assert!(text.contains(&format!("{component} {page}")), "{text}");
         }
     }
+    assert!(
+        curl(&monitor, 10259, "/flagz").unwrap().contains("\nleader-elect-resource-name=kube-scheduler\n")
+    );
+    assert_eq!(curl("", 10259, "/readyz/sched-handler-sync").unwrap().trim(), "ok");
+    assert!(curl(&nobody, 10259, "/configz").unwrap().contains("Forbidden"));
     eventually("the metrics API counts as available", || {
         let page = cluster.api.raw("/metrics")?;
         expect_eq(sum(&page, "aggregator_unavailable_apiservice", &["v1beta1.metrics.k8s.io"]), Some(0.0))

@@ -1,4 +1,4 @@
-//! A component's `/statusz` and `/flagz`, as text or as JSON of `config.k8s.io`.
+//! A component's `/statusz` and `/flagz`, as text or as objects of `config.k8s.io`.
 //!
 //! Upstream: `k8s.io/apiserver/pkg/server/{statusz,flagz}`.
 
@@ -9,7 +9,39 @@ use serde_json::{Value, json};
 
 use crate::meta::Time;
 
-const WARNING: &str = "Warning: This page is for debugging, and its format may change.";
+const WARNING: &str = "Warning: This endpoint is not meant to be machine parseable; its format may change.";
+
+/// The form of a page that a client asks for.
+#[derive(Debug, Clone, Copy)]
+pub struct Format {
+    content_type: &'static str,
+    /// Of `config.k8s.io`; `None` for text.
+    version: Option<&'static str>,
+}
+
+impl Format {
+    const TEXT: Format = Format { content_type: "text/plain; charset=utf-8", version: None };
+
+    /// The first one in an `Accept` header that `statusz` or `flagz` has.
+    pub fn negotiate(page: &str, accept: &str) -> Option<Format> {
+        accept.split(',').find_map(|media| {
+            let has = |part: &str| media.split(';').any(|given| given.trim().eq_ignore_ascii_case(part));
+            if accept.is_empty() || ["text/plain", "text/*", "*/*"].into_iter().any(has) {
+                return Some(Format::TEXT);
+            }
+            // JSON is YAML too.
+            let content_type = ["application/json", "application/yaml"].into_iter().find(|name| has(name))?;
+            let version = ["v1beta1", "v1alpha1"].into_iter().find(|version| has(&format!("v={version}")))?;
+            (has("g=config.k8s.io") && has(&format!("as={page}")))
+                .then_some(Format { content_type, version: Some(version) })
+        })
+    }
+
+    /// Whether a newer version replaces it.
+    pub fn is_deprecated(self) -> bool {
+        self.version == Some("v1alpha1")
+    }
+}
 
 /// What the two pages show.
 #[derive(Debug, Clone)]
@@ -65,19 +97,15 @@ impl ZPages {
         mut object: Value,
         lines: &[String],
     ) -> (&'static str, String) {
-        let version = accept.split(',').find_map(|media| {
-            let has = |part: &str| media.split(';').any(|given| given.trim() == part);
-            let is_kind = has("application/json") && has("g=config.k8s.io") && has(&format!("as={kind}"));
-            ["v1beta1", "v1alpha1"].into_iter().find(|version| is_kind && has(&format!("v={version}")))
-        });
+        let Format { content_type, version } = Format::negotiate(kind, accept).unwrap_or(Format::TEXT);
         let Some(version) = version else {
             let text =
                 format!("\n{} {}\n{WARNING}\n\n{}\n", self.component, kind.to_lowercase(), lines.join("\n"));
-            return ("text/plain; charset=utf-8", text);
+            return (content_type, text);
         };
         object["kind"] = kind.into();
         object["apiVersion"] = format!("config.k8s.io/{version}").into();
         object["metadata"] = json!({ "name": self.component });
-        ("application/json", object.to_string())
+        (content_type, object.to_string())
     }
 }

@@ -1,5 +1,5 @@
-//! The HTTPS port of the controller manager or the scheduler: health for everybody, and metrics, `/statusz` and
-//! `/flagz` for the users that the API server authorizes.
+//! The HTTPS port of the controller manager or the scheduler: health for everybody, and metrics, `/statusz`,
+//! `/flagz` and the scheduler's `/configz` for the users that the API server authorizes.
 //!
 //! Upstream: `k8s.io/controller-manager/app/serve.go`, with delegated authentication and authorization.
 
@@ -10,11 +10,12 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use serde_json::{Value, json};
 use skiff_kube::zpages::ZPages;
 
 use super::health::{Checks, TEXT};
 use super::metrics;
-use super::negotiate::ResponseFormat;
+use super::negotiate::{JSON, ResponseFormat};
 use super::non_resource::zpage;
 use super::path::Parameters;
 use super::request_info::RequestInfo;
@@ -28,13 +29,33 @@ struct ComponentPort {
     prefixes: &'static [&'static str],
     checks: Checks,
     zpages: ZPages,
+    configz: Option<Value>,
 }
 
 impl ApiServer {
     /// The router of a component whose own metrics have these prefixes. It gets client certificates as
     /// [`ApiServer::router`] does.
     pub fn component_router(self: &Arc<Self>, prefixes: &'static [&'static str], zpages: ZPages) -> Router {
-        let port = ComponentPort { server: self.clone(), prefixes, checks: Checks::of_component(), zpages };
+        let port = ComponentPort {
+            server: self.clone(),
+            prefixes,
+            checks: Checks::of_component(),
+            zpages,
+            configz: None,
+        };
+        Router::new().fallback(handle).with_state(Arc::new(port))
+    }
+
+    /// The same for the scheduler, with its KubeSchedulerConfiguration.
+    pub fn scheduler_router(
+        self: &Arc<Self>,
+        prefixes: &'static [&'static str],
+        zpages: ZPages,
+        config: Value,
+    ) -> Router {
+        let configz = Some(json!({ "componentconfig": config }));
+        let port =
+            ComponentPort { server: self.clone(), prefixes, checks: Checks::of_scheduler(), zpages, configz };
         Router::new().fallback(handle).with_state(Arc::new(port))
     }
 }
@@ -65,7 +86,12 @@ impl ComponentPort {
             }
             [page @ ("statusz" | "flagz")] => {
                 self.authorize(parts).await?;
-                Ok(zpage(&self.zpages, page, parts, &["/flagz", "/healthz", "/livez", "/metrics", "/readyz"]))
+                let paths = ["/configz", "/flagz", "/healthz", "/livez", "/metrics", "/readyz"];
+                zpage(&self.zpages, page, parts, &paths[usize::from(self.configz.is_none())..])
+            }
+            ["configz"] if self.configz.is_some() => {
+                self.authorize(parts).await?;
+                Ok(plain(StatusCode::OK, JSON, json!(self.configz).to_string()))
             }
             _ => Ok(plain(StatusCode::NOT_FOUND, TEXT, "404 page not found\n")),
         }

@@ -32,6 +32,8 @@ enum Check {
     DatastoreWritable,
     /// The caches that authorization reads are filled.
     Informers,
+    /// So are those of pods and nodes.
+    SchedulerCaches,
     /// The bootstrap objects exist, and the allocations of Services are repaired.
     Bootstrap,
     /// The stored CRDs are served.
@@ -94,6 +96,9 @@ const CHECKS: [(&str, Check, bool); 28] = [
 const COMPONENT_CHECKS: [(&str, Check, bool); 2] =
     [("ping", Check::Ping, false), ("shutdown", Check::Shutdown, true)];
 
+const SCHEDULER_CHECKS: [(&str, Check, bool); 3] =
+    [COMPONENT_CHECKS[0], ("sched-handler-sync", Check::SchedulerCaches, true), COMPONENT_CHECKS[1]];
+
 pub(super) static API_SERVER: LazyLock<Checks> =
     LazyLock::new(|| Checks { all: &CHECKS, slis: Slis::default() });
 
@@ -104,6 +109,10 @@ pub(super) struct Checks {
 }
 
 impl Checks {
+    pub(super) fn of_scheduler() -> Checks {
+        Checks { all: &SCHEDULER_CHECKS, slis: Slis::default() }
+    }
+
     pub(super) fn of_component() -> Checks {
         Checks { all: &COMPONENT_CHECKS, slis: Slis::default() }
     }
@@ -178,10 +187,8 @@ impl ApiServer {
                 Some(fault) => Err(Failure::Fault(fault)),
                 None => self.check_datastore().await,
             },
-            Check::Informers => match tokio::time::timeout(TIMEOUT, self.wait_for_rbac_caches()).await {
-                Ok(Ok(())) => Ok(()),
-                _ => Err(Failure::NotFinished),
-            },
+            Check::Informers => self.check_caches("rbac.authorization.k8s.io", |_| true).await,
+            Check::SchedulerCaches => self.check_caches("", |kind| matches!(kind, "Pod" | "Node")).await,
             Check::Kms => match self.engine.storage.kms_config() {
                 Some(config) => config.check_kms().await.map_err(|error| Failure::Fault(error.to_string())),
                 None => Ok(()),
@@ -213,10 +220,16 @@ impl ApiServer {
         }
     }
 
-    async fn wait_for_rbac_caches(&self) -> crate::error::Result<()> {
-        for resource in self.registry.of("rbac.authorization.k8s.io", "v1") {
-            self.engine.caches.of(resource)?.wait_for_revision(1).await?;
-        }
-        Ok(())
+    /// Whether the caches of some kinds of a group are filled.
+    async fn check_caches(&self, group: &str, is_needed: fn(&str) -> bool) -> Result<(), Failure> {
+        let filled = async {
+            for resource in self.registry.of(group, "v1") {
+                if is_needed(&resource.kind) {
+                    self.engine.caches.of(resource).ok()?.wait_for_revision(1).await.ok()?;
+                }
+            }
+            Some(())
+        };
+        tokio::time::timeout(TIMEOUT, filled).await.ok().flatten().ok_or(Failure::NotFinished)
     }
 }

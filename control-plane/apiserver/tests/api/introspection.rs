@@ -31,6 +31,12 @@ async fn a_server_publishes_its_identity_flags_and_schemas() {
     let accept = "accept: application/json;v=v1beta1;g=config.k8s.io;as=Statusz";
     let status = server.call("GET", "/statusz", &[ADMIN, accept], Bytes::new()).await.good();
     assert_eq!((text(&status, "/kind"), text(&status, "/emulationVersion")), ("Statusz", "1.36"));
+    for (accept, code) in [
+        ("accept: application/json", 406),
+        ("accept: application/yaml;v=v1alpha1;g=config.k8s.io;as=Flagz", 200),
+    ] {
+        assert_eq!(server.call("GET", "/flagz", &[ADMIN, accept], Bytes::new()).await.code, code);
+    }
 
     let core = server.get("/openapi/v3/api/v1").await.good();
     let policy = &core["components"]["schemas"]["io.k8s.api.core.v1.PodSpec"]["properties"]["restartPolicy"];
