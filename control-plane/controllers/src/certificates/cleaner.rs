@@ -2,20 +2,21 @@
 //!
 //! Upstream: `pkg/controller/certificates/cleaner`.
 
-use super::{Csr, all_conditions, is_finished};
+use super::{Csr, all_conditions, is_finished, is_pending};
 
-/// Seconds for which a CSR without a condition is kept.
+/// Seconds for which a CSR waits for its approval, and then for its signer.
 const PENDING_EXPIRATION: i64 = 24 * 3600;
 /// Seconds for which a denied, failed or issued CSR is kept.
 const FINISHED_EXPIRATION: i64 = 3600;
 
-/// The Unix time at which to delete it; none while it waits for its signer.
+/// The Unix time at which to delete it; none if it has only conditions of other types.
 pub(super) fn expiration(csr: &Csr) -> Option<i64> {
     match all_conditions(csr).filter_map(|condition| condition.last_update_time.as_ref()).max() {
         None => {
             csr.metadata.creation_timestamp.as_ref().map(|created| created.0.as_second() + PENDING_EXPIRATION)
         }
-        Some(updated) => is_finished(csr).then(|| updated.0.as_second() + FINISHED_EXPIRATION),
+        Some(updated) if is_finished(csr) => Some(updated.0.as_second() + FINISHED_EXPIRATION),
+        Some(updated) => (!is_pending(csr)).then(|| updated.0.as_second() + PENDING_EXPIRATION),
     }
 }
 
@@ -41,7 +42,11 @@ mod tests {
         };
         assert_eq!(expiration(None, None), Some(PENDING_EXPIRATION));
         assert_eq!(expiration(Some(DENIED), None), Some(100 + FINISHED_EXPIRATION));
-        assert_eq!(expiration(Some(APPROVED), None), None, "its signer may be slow");
+        assert_eq!(
+            expiration(Some(APPROVED), None),
+            Some(100 + PENDING_EXPIRATION),
+            "its signer may be slow"
+        );
         assert_eq!(expiration(Some(APPROVED), Some(b"x")), Some(100 + FINISHED_EXPIRATION));
     }
 }

@@ -48,6 +48,8 @@ pub(super) enum FetchError {
          we asked for exactly one"
     )]
     NotExactlyOne(usize),
+    #[error("the metrics API returned a value that is no quantity")]
+    InvalidValue,
     #[error("no metrics returned from {0} metrics API")]
     Empty(&'static str),
     #[error(transparent)]

@@ -183,7 +183,7 @@ impl MetricContext<'_> {
             &object.name,
             metric,
         );
-        let value = metrics_api::sum(&list.await.map_err(failed)?);
+        let value = list.await.and_then(|list| metrics_api::sum(&list)).map_err(failed)?;
         let is_average = target.type_ == "AverageValue";
         let (replicas, current) = self.single_value("object", value, target, is_average)?;
         let name = if is_average {
@@ -196,13 +196,13 @@ impl MetricContext<'_> {
 
     async fn external(&self, ExternalMetricSource { metric, target }: &ExternalMetricSource) -> Computed {
         let list = metrics_client::external_metric(self.metrics_client, self.namespace, metric).await;
-        let value = metrics_api::sum(&list.map_err(|source| {
+        let value = list.and_then(|list| metrics_api::sum(&list)).map_err(|source| {
             let selector = go_string(metric.selector.as_ref());
             MetricError::Fetch {
                 metric: format!("external metric {}/{}/{selector}", self.namespace, metric.name),
                 source,
             }
-        })?);
+        })?;
         let (replicas, current) =
             self.single_value("external", value, target, target.average_value.is_some())?;
         Ok((replicas, external_name(metric), current))

@@ -10,6 +10,8 @@ use serde_json::Value;
 use skiff_kube::jiff::Timestamp;
 use skiff_kube::{Quantity, ResourceList, quantity};
 
+use super::error::FetchError;
+
 /// The window of a custom metric that states none.
 const DEFAULT_WINDOW_SECONDS: i64 = 60;
 
@@ -118,9 +120,13 @@ pub(super) fn pod_values(list: &MetricList<MetricValue>) -> PodMetricsInfo {
     pods.collect()
 }
 
-/// The sum of the values of an object or external metric.
-pub(super) fn sum(list: &MetricList<MetricValue>) -> i64 {
-    list.items().filter_map(|item| milli_value(&item.value)).fold(0, i64::saturating_add)
+/// The sum of the values of an object or external metric. Without one of them it would be too low, and scale down.
+pub(super) fn sum(list: &MetricList<MetricValue>) -> Result<i64, FetchError> {
+    let sum = list
+        .0
+        .iter()
+        .try_fold(0i64, |sum, item| Some(sum.saturating_add(milli_value(&item.as_ref()?.value)?)));
+    sum.ok_or(FetchError::InvalidValue)
 }
 
 /// A quantity in milli-units, rounded up; `None` if it is invalid.
@@ -190,9 +196,12 @@ mod tests {
             &json!({ "items": [metric("a", "windowSeconds"), metric("b", "window"), metric("c", "x")] }),
         );
         let windows: Vec<i64> = pod_values(&list).values().map(|metric| metric.window).collect();
-        assert_eq!((windows, sum(&list)), (vec![30, 30, 60], 15_000));
-        let huge = json!({ "items": [{ "value": "9E" }, { "value": "9E" }, { "value": "x" }, 7] });
-        assert_eq!(sum(&MetricList::decode(&huge)), i64::MAX);
+        assert_eq!((windows, sum(&list).unwrap()), (vec![30, 30, 60], 15_000));
+        let huge = json!({ "items": [{ "value": "9E" }, { "value": "9E" }] });
+        assert_eq!(sum(&MetricList::decode(&huge)).unwrap(), i64::MAX);
+        for invalid in [json!({ "value": "NaN" }), json!({ "value": [] })] {
+            assert!(sum(&MetricList::decode(&json!({ "items": [{ "value": "1" }, invalid] }))).is_err());
+        }
     }
 
     #[test]

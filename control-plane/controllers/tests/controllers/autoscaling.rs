@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use skiff_apiserver::Client;
 use skiff_apiserver::error::{Error, Result};
 use skiff_apiserver::object;
-use skiff_controllers::Figures;
+use skiff_controllers::{Figures, HpaConfig};
 
 use crate::cluster::{Cluster, Place, template};
+use crate::troubled_workloads::refuse;
 
 const SCALER: Place<'static> = ("autoscaling", "horizontalpodautoscalers", "web");
 const WEB: Place<'static> = ("apps", "deployments", "web");
@@ -206,4 +207,19 @@ async fn what_users_define_can_be_scaled_too() {
         "metric": { "name": "queue" }, "target": { "type": "AverageValue", "averageValue": "10" } } });
     cluster.create(SCALER.0, SCALER.1, scaler("Train", json!({ "metrics": [metric] }))).await;
     cluster.until(train, |train| train["spec"]["cars"] == 6).await;
+}
+
+#[tokio::test]
+async fn an_autoscaler_whose_status_is_refused_keeps_its_period() {
+    let (cluster, mut config) = (Cluster::idle().await, HpaConfig::default());
+    config.sync_period = std::time::Duration::from_millis(20);
+    cluster.manage_as("a", move |manager| manager.with_hpa_config(config));
+    refuse(&cluster, "UPDATE", "horizontalpodautoscalers/status", "true").await;
+    deploy(&cluster, 2).await;
+    cluster.create(SCALER.0, SCALER.1, scaler("Deployment", json!({}))).await;
+    // With a back-off, so many reconciles would take a quarter of an hour.
+    for _ in 0..16 {
+        cluster.edit(WEB, |web| web["spec"]["replicas"] = 1.into()).await;
+        cluster.until(WEB, |web| web["spec"]["replicas"] == 2).await;
+    }
 }

@@ -9,6 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use crate::cluster::{Cluster, condition, pod};
+use crate::troubled_workloads::refuse;
 
 const GROUP: &str = "resource.k8s.io";
 
@@ -134,6 +135,37 @@ async fn a_claim_whose_binding_fails_is_allocated_again() {
         .await;
 }
 
+#[tokio::test]
+async fn a_pod_that_cannot_be_evicted_does_not_keep_the_others_on_a_tainted_device() {
+    let cluster = start(json!({ "name": "a" })).await;
+    cluster.create(GROUP, "resourceclaims", named(claim())).await;
+    for name in ["p", "q"] {
+        create_pod(&cluster, name, "resourceClaimName").await;
+        bound(&cluster, name).await;
+    }
+    refuse(&cluster, "DELETE", "pods", "request.name == 'p'").await;
+    let taint = |slice: &mut Value| {
+        slice["spec"]["devices"][0]["taints"] = json!([{ "key": "hot", "effect": "NoExecute" }])
+    };
+    cluster.edit((GROUP, "resourceslices", "gpu"), taint).await;
+    cluster.until_gone(("", "pods", "q")).await;
+}
+
+#[tokio::test]
+async fn a_generated_claim_of_another_owner_is_replaced_although_another_template_is_missing() {
+    let (cluster, place) = (Cluster::idle().await, ("", "pods", "p"));
+    cluster.create(GROUP, "resourceclaims", named(claim())).await;
+    cluster.create(GROUP, "resourceclaimtemplates", named(json!({ "spec": claim() }))).await;
+    let mut user = pod("p", "x", "i");
+    let entries = ["missing", "gpu"].map(|name| json!({ "name": name, "resourceClaimTemplateName": name }));
+    user["spec"]["resourceClaims"] = json!(entries);
+    cluster.create("", "pods", user).await;
+    let foreign = json!([{ "name": "gpu", "resourceClaimName": "gpu" }]);
+    cluster.edit_status(place, move |status| status["resourceClaimStatuses"] = foreign.clone()).await;
+    cluster.manage("a");
+    cluster.until(place, |pod| pod["status"]["resourceClaimStatuses"][0]["resourceClaimName"] != "gpu").await;
+}
+
 /// Sets a condition of the claim's device, as its driver would.
 async fn report(cluster: &Cluster, kind: &str) {
     let condition = json!({ "type": kind, "status": "True", "reason": kind, "lastTransitionTime": "2026-01-01T00:00:00Z" });
@@ -173,6 +205,7 @@ async fn an_extender_filters_scores_and_binds_the_pods_of_a_profile() {
         "extenders": [{
             "urlPrefix": format!("http://{}", listener.local_addr().unwrap()), "nodeCacheCapable": true, "weight": 1,
             "filterVerb": "filter", "prioritizeVerb": "score", "bindVerb": "bind", "httpTimeout": "10m",
+            "ignorable": true,
         }],
     });
     let config = Arc::new(SchedulerConfig::parse(&file.to_string()).unwrap().0);
@@ -184,7 +217,7 @@ async fn an_extender_filters_scores_and_binds_the_pods_of_a_profile() {
     own["spec"]["schedulerName"] = "own".into();
     own["spec"]["tolerations"] = json!([{ "operator": "Exists" }]);
     cluster.create("", "pods", pod("other", "x", "i")).await;
-    cluster.create("", "pods", own).await;
+    cluster.create("", "pods", own.clone()).await;
     let calls = async {
         let arguments = answer(&listener, "filter", json!({ "FailedNodes": { "x": "is warm" } })).await;
         assert_eq!(arguments["Pod"]["metadata"]["name"], "own");
@@ -192,6 +225,13 @@ async fn an_extender_filters_scores_and_binds_the_pods_of_a_profile() {
         answer(&listener, "filter", json!({ "nodenames": ["y", "z"] })).await;
         answer(&listener, "score", json!([{ "Host": "x", "Score": 10 }, { "Host": "z", "Score": 5 }])).await;
         assert_eq!(answer(&listener, "bind", json!({})).await["Node"], "z");
+
+        // The default binder stands in for an ignorable one.
+        own["metadata"]["name"] = "next".into();
+        cluster.create("", "pods", own).await;
+        answer(&listener, "filter", json!({ "nodenames": ["y"] })).await;
+        answer(&listener, "bind", json!({ "Error": "busy" })).await;
+        cluster.until(("", "pods", "next"), |pod| pod["spec"]["nodeName"] == "y").await;
     };
     tokio::time::timeout(std::time::Duration::from_secs(300), calls).await.unwrap();
 }

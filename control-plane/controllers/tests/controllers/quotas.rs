@@ -182,3 +182,50 @@ async fn a_deleted_custom_resource_is_given_back_at_once() {
         cluster.until_at(&cluster.target(crd), |found| found.is_none()).await;
     }
 }
+
+#[tokio::test]
+async fn usage_is_given_back_while_charges_keep_coming() {
+    let (cluster, place) = (Cluster::start().await, ("", "resourcequotas", "q"));
+    pod(&cluster, "p", json!({})).await.unwrap();
+    let quota = json!({ "metadata": { "name": "q" }, "spec": { "hard": { "pods": "1", "secrets": "600" } } });
+    cluster.create("", "resourcequotas", quota).await;
+    cluster.until(place, |quota| quota["status"]["used"]["pods"] == "1").await;
+    let charge = || cluster.create("", "secrets", json!({ "metadata": { "generateName": "s-" } }));
+    charge().await;
+    cluster.delete(("", "pods", "p"), Propagation::Background).await;
+    while cluster.until(place, |_| true).await["status"]["used"]["pods"] != "0" {
+        charge().await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_resource_that_cannot_be_listed_leaves_the_other_limits_in_force() {
+    let cluster = Cluster::start().await;
+    cluster.define_things().await;
+    let thing = json!({ "apiVersion": "example.com/v1", "kind": "Thing", "metadata": { "name": "t" } });
+    cluster.create("example.com", "things", thing).await;
+    let needs_absent_webhook = |crd: &mut Value| {
+        let [mut old, mut new] = [(); 2].map(|()| crd["spec"]["versions"][0].clone());
+        (old["storage"], new["name"]) = (false.into(), "v2".into());
+        crd["spec"]["versions"] = json!([old, new]);
+        let client = json!({ "service": { "namespace": "default", "name": "absent" } });
+        let webhook = json!({ "conversionReviewVersions": ["v1"], "clientConfig": client });
+        crd["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": webhook });
+    };
+    let crd = ("apiextensions.k8s.io", "customresourcedefinitions", "things.example.com");
+    cluster.edit(crd, needs_absent_webhook).await;
+    Poll::new(Duration::from_secs(120), Duration::from_millis(10))
+        .until_async("v2 is served", async || {
+            expect_that(cluster.target(("example.com", "things", "t")).resource.version.clone(), |version| {
+                version == "v2"
+            })
+        })
+        .await;
+    let hard = json!({ "pods": "1", "count/things.example.com": "1" });
+    cluster
+        .create("", "resourcequotas", json!({ "metadata": { "name": "q" }, "spec": { "hard": hard } }))
+        .await;
+    let quota = cluster.until(("", "resourcequotas", "q"), |quota| quota["status"]["hard"] == hard).await;
+    assert_eq!(quota["status"]["used"], json!({ "pods": "0" }));
+}
