@@ -9,6 +9,7 @@ mod reserve;
 mod storage_limits;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_health::{Area, Check};
@@ -82,6 +83,8 @@ async fn synchronize(
     };
     let (resources, mut breach) = observe().await?;
     collector.collect_if_due(context, resources.image_fs.bytes).await;
+    // Among only some of the pods, as at the kubelet's start, the wrong one could rank first.
+    let knows_all_pods = context.pods.is_complete.load(Ordering::Acquire);
     // A pod above its own limit may be all that the node suffers from.
     if storage_limits::enforce(context).await {
         return Ok(true);
@@ -103,9 +106,7 @@ async fn synchronize(
             breach = observe().await?.1;
         }
     }
-    match breach {
-        // Reclaiming takes long, and at the kubelet's start the pods may have become known only meanwhile.
-        Some(_) if storage_limits::enforce(context).await => Ok(true),
+    match breach.filter(|_| knows_all_pods) {
         Some(breach) => Ok(relieve(context, breach, resources.dedicated_image_fs).await),
         None => Ok(false),
     }

@@ -4,6 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skiff_kube::core::{Node, Pod, PodCondition, PodStatus};
@@ -69,7 +70,9 @@ pub(super) async fn run(context: &Arc<Context>, informer: &Informer<Pod>) {
         // Read before the pods are, or a pod of the first list could be taken for an orphan.
         let synced = informer.has_live_list();
         let static_pods = from_files.borrow().clone().unwrap_or_default();
+        let is_listed = synced || informer.wait_for_sync(Duration::ZERO).await.is_ok();
         let desired = dispatcher.reconcile(static_pods).await;
+        context.pods.is_complete.fetch_or(is_listed, Ordering::Release);
         if synced && search <= Instant::now() {
             let found = orphans::find(context).await;
             search = Instant::now() + if found.is_ok() { ORPHANS_INTERVAL } else { RETRY };

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ const STATUS_RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration:
 /// The pods that have a worker.
 pub(crate) struct Pods {
     pub(crate) handles: Mutex<HashMap<String, Arc<PodHandle>>>,
+    /// Whether the first list of the node's pods has been dispatched to its end.
+    pub(crate) is_complete: AtomicBool,
     /// The static pods, once their files have been read.
     pub(crate) from_files: watch::Sender<Option<Vec<Arc<Pod>>>>,
     /// Notified when the dispatcher has to look again: a source has changed, or resources were freed.
@@ -29,6 +32,7 @@ impl Pods {
     pub(crate) fn new() -> Pods {
         Pods {
             handles: Mutex::default(),
+            is_complete: false.into(),
             from_files: watch::Sender::new(None),
             changed: Notify::new(),
             outdated: WorkQueue::new(STATUS_RETRY),
