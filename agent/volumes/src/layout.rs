@@ -30,6 +30,11 @@ pub(crate) fn volume_dir(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
     plugin_dir(pod_dir, plugin).join(name)
 }
 
+/// The link to the device of a volume in volumeMode Block.
+pub(crate) fn device_link(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
+    pod_dir.join("volumeDevices").join(format!("{PLUGIN_PREFIX}{plugin}")).join(name)
+}
+
 /// An empty file that exists once a mount has its options and ownership.
 pub(crate) fn ready_file(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
     pod_dir.join("plugins").join(format!("{PLUGIN_PREFIX}{plugin}")).join(name).join("ready")

@@ -129,7 +129,7 @@ impl Operation {
             let source = skiff_csi::Source::Persistent { volume: volume.clone(), read_only };
             Ok(Ready { is_block, ..self.csi(source).await.map_err(failed)? })
         } else if let Some(source) = spec.local.as_ref().filter(|_| is_block) {
-            let path = self.watched(self.mounter.local_device(source)).await;
+            let path = self.watched(self.mounter.map_local_device(name, source)).await;
             let path = path.map_err(|error| Failure::Map(name.to_owned(), error))?;
             Ok(Ready { path, is_block, _expander: expand::start(self, &volume), ..Ready::default() })
         } else if is_block {

@@ -1,7 +1,7 @@
 //! Local PersistentVolumes. Upstream: pkg/volume/local.
 
 use std::fs;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
@@ -71,6 +71,19 @@ pub(super) fn raw_device(source: &LocalVolumeSource) -> Result<PathBuf, VolumeEr
         return Err(VolumeError::LocalPathType { path, expected: "block device" });
     }
     Ok(path.canonicalize().context("resolve", &path)?)
+}
+
+pub(super) fn map_device(target: &Target, source: &LocalVolumeSource) -> Result<PathBuf, VolumeError> {
+    let device = raw_device(source)?;
+    let link = layout::device_link(&target.pod_dir, layout::LOCAL, &target.name);
+    match fs::read_link(&link) {
+        Ok(old) if old == device => return Ok(device),
+        // A reboot may give the disk another name.
+        Ok(_) => fs::remove_file(&link).context("remove", &link)?,
+        Err(_) => layout::create_parents(&link)?,
+    }
+    symlink(&device, &link).context("create", &link)?;
+    Ok(device)
 }
 
 fn is_in_use_by_another_pod(own: &Target) -> bool {

@@ -130,6 +130,16 @@ impl Mounter {
         self.run(move |_| local::raw_device(&source)).await
     }
 
+    /// [`Mounter::local_device`], with the link in the pod's directory by which backup tools find the device.
+    pub async fn map_local_device(
+        &self,
+        name: &str,
+        source: &LocalVolumeSource,
+    ) -> Result<PathBuf, VolumeError> {
+        let (target, source) = (self.target(layout::LOCAL, name)?, source.clone());
+        self.run(move |_| local::map_device(&target, &source)).await
+    }
+
     /// Checks the path of a hostPath PersistentVolume, which containers mount directly.
     pub async fn host_path(&self, source: &HostPathVolumeSource) -> Result<PathBuf, VolumeError> {
         let source = source.clone();

@@ -46,6 +46,25 @@ fn read_only() -> MountOptions {
 }
 
 #[test]
+fn a_raw_device_is_linked_in_the_pods_directory_until_its_tear_down() {
+    in_mount_namespace(async |node| {
+        let disk = Disk::new(node);
+        let source = LocalVolumeSource { path: disk.path.to_str().unwrap().to_owned(), fs_type: None };
+        let mounter = Mounter::new(node.pod_dir.clone());
+        let link = node.pod_dir.join("volumeDevices/kubernetes.io~local-volume/pv");
+        assert_eq!(mounter.map_local_device("pv", &source).await.unwrap(), disk.path);
+
+        fs::remove_file(&link).unwrap();
+        std::os::unix::fs::symlink("/dev/name-before-the-reboot", &link).unwrap();
+        mounter.map_local_device("pv", &source).await.unwrap();
+        assert_eq!(fs::read_link(&link).unwrap(), disk.path);
+
+        tear_down(&node.pod_dir).await.unwrap();
+        assert!(!node.pod_dir.exists() && disk.path.exists());
+    });
+}
+
+#[test]
 fn a_blank_device_is_formatted_once_and_shared() {
     in_mount_namespace(async |node| {
         let (disk, options) = (Disk::new(node), with_options(&["noexec", "errors=remount-ro"]));
