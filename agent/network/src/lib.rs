@@ -34,6 +34,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub use self::cni::configured_pod_cidrs;
+pub use self::firewall::hint::keep_iptables_hint;
 use self::problem::Problem;
 pub use self::sysctl::prepare_host;
 

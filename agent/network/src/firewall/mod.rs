@@ -4,6 +4,7 @@
 //! Our own tables and chains are replaced in one transaction, and only where they differ.
 
 mod firewalld;
+pub(crate) mod hint;
 mod host;
 mod host_ports;
 mod iptables;

@@ -44,6 +44,15 @@ fn what_leaves_the_cluster_or_enters_it_for_another_node_is_masqueraded() {
 }
 
 #[test]
+fn the_hint_chain_is_created_in_both_families() {
+    let node = Netns::new();
+    node.block_on(hint::ensure());
+    for save in ["iptables-save", "ip6tables-save"] {
+        assert!(node.sh(&format!("{save} -t mangle")).contains("\n:KUBE-IPTABLES-HINT "), "{save}");
+    }
+}
+
+#[test]
 fn pods_are_accepted_after_the_rules_of_ufw_and_before_its_default() {
     let [node, pod, _remote, _outsider] = network();
     node.sh("for c in before after-logging reject; do iptables -N ufw-$c-input; iptables -A INPUT -j ufw-$c-input; done

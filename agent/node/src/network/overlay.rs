@@ -26,6 +26,13 @@ pub(super) async fn prepare_host(context: &Context) {
 /// Runs them once the Node has podCIDRs. A failure leaves the kubelet running, and is named in the Node's
 /// NetworkUnavailable condition.
 pub(super) async fn run(context: &Context, cni_bin_dir: &Path) -> Infallible {
+    tokio::select! {
+        never = run_flannel(context, cni_bin_dir) => never,
+        never = skiff_network::keep_iptables_hint() => never,
+    }
+}
+
+async fn run_flannel(context: &Context, cni_bin_dir: &Path) -> Infallible {
     let api = Api::all(&context.kubelet_client);
     let Some(network) = &context.pod_network else {
         flannel::remove(api, context.node.clone()).await;
