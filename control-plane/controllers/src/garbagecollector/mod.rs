@@ -8,6 +8,7 @@
 
 mod absent;
 mod discovery;
+mod inherited;
 mod monitor;
 
 use std::collections::HashSet;
@@ -317,6 +318,9 @@ impl GarbageCollector<'_> {
         let mut known = self.graph.lock().get(&owner.uid).cloned();
         if known.take_if(|known| !known.can_own(dependent)).is_some() {
             self.report_invalid_namespace(owner, dependent, uid);
+            if inherited::is_inherited(self.client, dependent).await? {
+                return Ok(OwnerState::Solid);
+            }
         }
         Ok(match known {
             Some(known) if known.waits == Some(Propagation::Foreground) => OwnerState::WaitingForDependents,

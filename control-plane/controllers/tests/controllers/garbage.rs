@@ -126,13 +126,23 @@ async fn custom_resources_are_collected_where_their_storage_version_is_not_serve
 }
 
 #[tokio::test]
-async fn an_owner_in_another_namespace_counts_as_absent() {
-    let cluster = Cluster::start().await;
+async fn an_owner_in_another_namespace_counts_as_absent_except_for_objects_from_before_the_upgrade() {
+    let cluster = Cluster::idle().await;
     let (maps, owner) = (cluster.target(place("")).resource, json!({ "metadata": { "name": "owner" } }));
     let owner = cluster.client.create(&maps, "kube-system", owner).await.unwrap();
+    let mut old = map(&cluster, "old", &[(&owner, false)]).await;
+    old["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z");
+    old["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+    cluster.store(place("old"), &old).await;
+    cluster.manage("a");
+    let mut account = cluster.target(("", "serviceaccounts", "generic-garbage-collector"));
+    account.namespace = "kube-system".into();
+    cluster.until_at(&account, |account| account.is_some()).await;
+    cluster.until_event("old", "OwnerRefInvalidNamespace").await;
     map(&cluster, "child", &[(&owner, false)]).await;
     cluster.until_event("child", "OwnerRefInvalidNamespace").await;
     cluster.until_gone(place("child")).await;
+    cluster.client.get(&cluster.target(place("old"))).await.unwrap();
 }
 
 #[tokio::test]
