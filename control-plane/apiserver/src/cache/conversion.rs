@@ -68,7 +68,7 @@ impl Caches {
             if object::text(&object, "metadata.name").is_empty() {
                 continue;
             }
-            custom.coerce_stored(&mut object);
+            custom.default_stored(&mut object);
             if object["apiVersion"] != version && matches!(custom.conversion, Conversion::Webhook(..)) {
                 others.push(kv);
                 objects.push(object);
@@ -91,20 +91,17 @@ impl Caches {
     /// 500 if the conversion webhook fails.
     pub(crate) async fn read_back(&self, resource: &Resource, mut stored: Value) -> Result<Value> {
         let Some(custom) = &resource.custom else { return Ok(stored) };
-        custom.coerce_stored(&mut stored);
-        if resource.is_storage_version() {
-            return Ok(stored);
+        custom.default_stored(&mut stored);
+        if !resource.is_storage_version() {
+            stored = self.convert_one(resource, stored, &resource.api_version()).await?;
         }
-        self.convert_and_prune(resource, stored, &resource.api_version()).await
+        custom.prune(&mut stored);
+        Ok(stored)
     }
 
-    async fn convert_and_prune(&self, resource: &Resource, object: Value, version: &str) -> Result<Value> {
+    async fn convert_one(&self, resource: &Resource, object: Value, version: &str) -> Result<Value> {
         let converted = Box::pin(self.convert(resource, vec![object], version)).await?.pop();
-        let mut converted = converted.ok_or_else(|| Error::internal("conversion returned no object"))?;
-        if let Some(custom) = &resource.custom {
-            custom.prune_converted(&mut converted);
-        }
-        Ok(converted)
+        converted.ok_or_else(|| Error::internal("conversion returned no object"))
     }
 
     /// Converts an object to the storage version. This is the last step of every write, after admission.
@@ -114,7 +111,7 @@ impl Caches {
     pub(crate) async fn to_storage_version(&self, resource: &Resource, object: Value) -> Result<Value> {
         let stored = match &resource.storage {
             Some(storage) if resource.custom.is_some() && object["apiVersion"] != storage.api_version => {
-                self.convert_and_prune(resource, object, &storage.api_version).await?
+                self.convert_one(resource, object, &storage.api_version).await?
             }
             _ => object,
         };

@@ -80,8 +80,26 @@ impl Engine {
         stored: Value,
         revision: Option<i64>,
     ) -> Result<Persisted> {
-        let stored = self.caches.to_storage_version(&target.resource, stored).await?;
+        let stored = self.convert_and_prune(target, stored).await?;
         self.respond(target, stored, revision).await
+    }
+
+    /// Converts an object to the storage version, and prunes it by that. One that is stored with other fields already,
+    /// as by an earlier release, keeps them.
+    async fn convert_and_prune(&self, target: &Target, object: Value) -> Result<Value> {
+        let resource = &target.resource;
+        let mut converted = self.caches.to_storage_version(resource, object).await?;
+        if let Some(custom) = &resource.custom
+            && !resource.is_storage_version()
+            && custom.has_unknown_fields(&converted)
+        {
+            let current = Box::pin(self.storage.get(storage_prefix(resource)?, &target.key(), true)).await?;
+            let current = current.and_then(|kv| serde_json::from_slice(&kv.value).ok());
+            if !current.is_some_and(|current| custom.has_unknown_fields(&current)) {
+                custom.prune_converted(&mut converted);
+            }
+        }
+        Ok(converted)
     }
 
     async fn respond(&self, target: &Target, stored: Value, revision: Option<i64>) -> Result<Persisted> {
@@ -111,7 +129,7 @@ impl Engine {
         let is_converted = resource.custom.is_some() && !resource.is_storage_version();
         let has_defaults = resource.custom.as_ref().is_some_and(|custom| custom.has_defaults);
         let is_response = resource.is_plain() && !is_converted && !has_defaults && !target.is_scale();
-        let stored = self.caches.to_storage_version(resource, stored).await?;
+        let stored = self.convert_and_prune(target, stored).await?;
         let text = Serialized::new(&stored)?;
         let (at, replaced_bytes) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.value.len()));
         // The storage version may lack all that an update has changed.

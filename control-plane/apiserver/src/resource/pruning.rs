@@ -20,11 +20,20 @@ impl Custom {
         }
     }
 
-    /// Defaults and prunes an object by the schema of the version that it is stored in.
-    pub(crate) fn coerce_stored(&self, object: &mut Value) {
+    /// Whether an object has fields that the schema of its own version lacks.
+    pub(crate) fn has_unknown_fields(&self, object: &Value) -> bool {
+        self.schema_of(object).filter(|_| !self.preserves_unknown_fields).is_some_and(|schema| {
+            let mut pruned = object.clone();
+            prune(&mut pruned, &schema.root);
+            pruned != *object
+        })
+    }
+
+    /// Defaults an object by the schema of the version that it is stored in. Only the served version prunes it, since
+    /// earlier releases stored the fields of other versions too.
+    pub(crate) fn default_stored(&self, object: &mut Value) {
         if let Some(schema) = self.schema_of(object).filter(|_| !self.preserves_unknown_fields) {
             schema.fill_defaults(object);
-            self.prune_by(object, schema);
         }
     }
 

@@ -22,9 +22,9 @@ fn yaml(text: &str) -> Value {
 /// A CRD with these properties in `v1`, the storage version, and in `v2`.
 fn crd(v1: &str, v2: &str) -> Value {
     let versions = [("v1", v1), ("v2", v2)].map(|(name, properties)| {
-let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": yaml(properties) } });
-json!({ "name": name, "served": true, "storage": name == "v1", "schema": schema, "subresources": { "status": {} } })
-});
+        let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": yaml(properties) } });
+        json!({ "name": name, "served": true, "storage": name == "v1", "schema": schema, "subresources": { "status": {} } })
+    });
     let names = json!({ "plural": "boats", "kind": "Boat", "listKind": "Fleet" });
     let spec = json!({ "group": "example.com", "scope": "Namespaced", "names": names, "versions": versions });
     json!({ "metadata": { "name": NAME }, "spec": spec })
@@ -65,6 +65,15 @@ async fn the_stored_version_defaults_and_prunes() {
         json!(["white", null, null])
     );
     assert_eq!(fields(read), json!(["white", null, null]));
+}
+
+#[tokio::test]
+async fn a_field_that_an_earlier_release_stored_for_another_version_survives_an_update() {
+    let server = serve(crd("{hull: {type: string}}", "{hull: {type: string}, mast: {type: string}}")).await;
+    store_boat(&server, "v1", "{mast: tall}").await;
+    assert_eq!(server.patch(&format!("{V2}/a"), MERGE, r#"{"hull":"oak"}"#).await.good()["mast"], "tall");
+    assert_eq!(server.get(&format!("{V2}/a")).await.good()["mast"], "tall");
+    assert_eq!(server.get(&format!("{V1}/a")).await.good()["mast"], Value::Null);
 }
 
 #[tokio::test]
