@@ -26,7 +26,7 @@ use super::apiserver_args::ServiceKeyFiles;
 use super::audit::AuditLog;
 use super::config::Config;
 use skiff_net::serve::Stop;
-use skiff_net::tls::FrontProxyCertificate;
+use skiff_net::tls::{FrontProxyCertificate, UntrustedCertificate};
 
 /// As upstream's. `kubectl delete -f` still finds the objects that follow their Namespace in a manifest, and the
 /// other servers stop admitting new ones.
@@ -154,6 +154,9 @@ pub(super) fn with_identity(router: Router) -> Router {
                 ApiServer::observe_client_certificate(not_after);
             }
             request.extensions_mut().insert(identity);
+        } else if request.extensions().get::<UntrustedCertificate>().is_some() {
+            // Without a name it needs a token, and is not anonymous.
+            request.extensions_mut().insert(X509Identity { name: String::new(), groups: Vec::new() });
         } else if let Some(proxy) = request.extensions_mut().remove::<FrontProxyCertificate>() {
             request.extensions_mut().insert(FrontProxyName(proxy.common_name));
         }

@@ -349,11 +349,14 @@ fn only_an_allowed_front_proxy_names_users_and_its_certificate_is_nobody() {
         ("request-header-ca", "/CN=other", "x-remote-user", json!(401)),
         ("request-header-ca", "/O=system:masters/CN=gate", "x-other", json!(401)),
         ("client-ca", "/CN=gate", "x-remote-user", json!("gate")),
+        ("server-ca", "/O=system:masters/CN=gate", "x-remote-user", json!(401)),
+        ("server-ca", "/O=system:nodes/CN=system:node:a", "x-other", json!("no handshake")),
     ] {
         let reply = host.script(&format!(
             "openssl req -new -key key -subj {subject} | openssl x509 -req -CA {tls}/{ca}.crt -CAkey {tls}/{ca}.key -set_serial 1 -out crt
              curl -sS --cacert {tls}/server-ca.crt --cert ./crt --key key -H '{header}: jane' -H 'content-type: application/json' \
-             -d '{{}}' https://127.0.0.1:6443/apis/authentication.k8s.io/v1/selfsubjectreviews"
+             -d '{{}}' https://127.0.0.1:6443/apis/authentication.k8s.io/v1/selfsubjectreviews \
+             || echo '{{\"code\": \"no handshake\"}}'"
         ));
         let reply: Value = serde_json::from_str(&reply).expect("JSON");
         assert_eq!(

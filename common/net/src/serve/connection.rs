@@ -141,13 +141,17 @@ where
 {
     let accepted = tokio::select! {
         () = stop.wait() => return,
-        accepted = tls::accept_with_front_proxy(tls, stream, remote.map(|address| address.ip())) => accepted,
+        accepted = tls::accept_with_signer(tls, stream, remote.map(|address| address.ip())) => accepted,
     };
     match accepted {
-        Ok((accepted, front_proxy)) => {
+        Ok((accepted, signer)) => {
             let common_name = accepted.common_name;
             let client = accepted.certificate.map(|certificate| ClientIdentity { common_name, certificate });
-            let client = client.map(Peer::Client).or(front_proxy.map(Peer::FrontProxy));
+            let client = match signer {
+                tls::Signer::Clients => client.map(Peer::Client),
+                tls::Signer::FrontProxies(proxy) => Some(Peer::FrontProxy(proxy)),
+                tls::Signer::Untrusted => Some(Peer::Untrusted),
+            };
             serve(accepted.stream, remote, client, port, stop).await;
         }
         Err(error) => {
@@ -157,10 +161,11 @@ where
     }
 }
 
-/// The holder of a verified certificate.
+/// The holder of a certificate.
 enum Peer {
     Client(ClientIdentity),
     FrontProxy(tls::FrontProxyCertificate),
+    Untrusted,
 }
 
 async fn serve<S>(stream: S, remote: Option<SocketAddr>, client: Option<Peer>, port: Port, mut stop: Stop)
@@ -236,6 +241,7 @@ impl Dispatcher {
         match &self.client {
             Some(Peer::Client(client)) => (self.identify)(client, request.extensions_mut()),
             Some(Peer::FrontProxy(proxy)) => drop(request.extensions_mut().insert(proxy.clone())),
+            Some(Peer::Untrusted) => drop(request.extensions_mut().insert(tls::UntrustedCertificate)),
             None => {}
         }
         if let Some(direct) = &self.direct

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::front_proxy::{FrontProxyCertificate, Signer};
+use super::front_proxy::Signer;
 use super::{address, names, server::ServerTls};
 
 /// Timeout of the TLS handshake.
@@ -35,15 +35,15 @@ pub async fn accept<S>(tls: &ServerTls, stream: S, remote: Option<IpAddr>) -> io
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    Ok(accept_with_front_proxy(tls, stream, remote).await?.0)
+    Ok(accept_with_signer(tls, stream, remote).await?.0)
 }
 
-/// As [`accept`]. A front proxy's certificate is returned beside the connection, which then has none.
-pub(crate) async fn accept_with_front_proxy<S>(
+/// As [`accept`]. The connection has a certificate only if the clients' CA has signed it.
+pub(crate) async fn accept_with_signer<S>(
     tls: &ServerTls,
     stream: S,
     remote: Option<IpAddr>,
-) -> io::Result<(Accepted<S>, Option<FrontProxyCertificate>)>
+) -> io::Result<(Accepted<S>, Signer)>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -56,11 +56,10 @@ where
     let certificate = chain.first();
     let common_name = certificate.and_then(names::common_name);
     if let (Some(union), [leaf, intermediates @ ..]) = (&loaded.union, chain)
-        && let Signer::FrontProxies =
+        && let signer @ (Signer::FrontProxies(_) | Signer::Untrusted) =
             union.signer(leaf, intermediates, UnixTime::now()).map_err(io::Error::other)?
     {
-        let proxy = FrontProxyCertificate { common_name: common_name.unwrap_or_default() };
-        return Ok((Accepted { stream, common_name: None, certificate: None }, Some(proxy)));
+        return Ok((Accepted { stream, common_name: None, certificate: None }, signer));
     }
     if tls.check_address
         && let Some(certificate) = certificate
@@ -71,5 +70,5 @@ where
         checked.map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
     }
     let certificate = certificate.map(|certificate| certificate.clone().into_owned());
-    Ok((Accepted { stream, common_name, certificate }, None))
+    Ok((Accepted { stream, common_name, certificate }, Signer::Clients))
 }

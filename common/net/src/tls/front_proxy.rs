@@ -1,4 +1,5 @@
-//! Client certificates of front proxies. They pass the handshake of a port, but never identify a client.
+//! Client certificates that pass the handshake of a port, but never identify a client: those of front proxies, and
+//! untrusted ones.
 //!
 //! Upstream: `NewUnionCAContentProvider` in `k8s.io/apiserver/pkg/server/dynamiccertificates`.
 
@@ -9,6 +10,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
+use super::names::common_name;
 use super::verify::inner_signatures;
 
 /// In the extensions of a request whose client certificate is from the front proxies' CA.
@@ -19,13 +21,19 @@ pub struct FrontProxyCertificate {
     pub common_name: String,
 }
 
+/// In the extensions of a request whose client certificate does not verify.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UntrustedCertificate;
+
 /// The CA that has signed a client certificate.
-pub(super) enum Signer {
+pub(crate) enum Signer {
     Clients,
-    FrontProxies,
+    FrontProxies(FrontProxyCertificate),
+    Untrusted,
 }
 
-/// Accepts the certificates of both CAs.
+/// Accepts the certificates of both CAs, and leaves a user's untrusted one to the authentication of each request.
 #[derive(Debug)]
 pub(super) struct UnionVerifier {
     /// Of the clients.
@@ -50,12 +58,15 @@ impl UnionVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<Signer, Error> {
+        let name = || common_name(leaf).unwrap_or_default();
         match self.inner.verify_client_cert(leaf, intermediates, now) {
             Ok(_) => Ok(Signer::Clients),
             Err(_) if self.front_proxies.verify_client_cert(leaf, intermediates, now).is_ok() => {
-                Ok(Signer::FrontProxies)
+                Ok(Signer::FrontProxies(FrontProxyCertificate { common_name: name() }))
             }
-            Err(error) => Err(error),
+            // A node takes a 401 for its deletion and stops its pods, which a wrong clock must not cause.
+            Err(error) if self.client_auth_mandatory() || name().starts_with("system:") => Err(error),
+            Err(_) => Ok(Signer::Untrusted),
         }
     }
 }

@@ -20,10 +20,11 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub(crate) use accept::accept_with_front_proxy;
+pub(crate) use accept::accept_with_signer;
 pub use accept::{Accepted, accept};
 pub use client::PeerClientTls;
-pub use front_proxy::FrontProxyCertificate;
+pub(crate) use front_proxy::Signer;
+pub use front_proxy::{FrontProxyCertificate, UntrustedCertificate};
 pub use load::{Identity, identity as load_identity};
 pub use options::{KeyFiles, TlsOptions};
 pub use server::ServerTls;

@@ -41,7 +41,8 @@ impl ServerTls {
         ServerTls::with_front_proxies(options, sni, None)
     }
 
-    /// The same, with the CA of [front proxies](super::FrontProxyCertificate) beside that of clients.
+    /// The same, with the CA of [front proxies](super::FrontProxyCertificate) beside that of clients. With it, an
+    /// [untrusted certificate](super::UntrustedCertificate) passes too: use [`accept`](super::accept()), which drops both.
     ///
     /// # Errors
     /// As [`ServerTls::new`].
