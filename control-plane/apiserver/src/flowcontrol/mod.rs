@@ -158,6 +158,11 @@ impl FlowControl {
             Some(turn) => seat.wait(turn, queue_timeout(timeout)).await?,
             None => seat.flow.meter.begins(),
         }
+        // A request that is served from a cache never yields. The others of its level would then queue in the runtime,
+        // ahead of those of other levels, and not here.
+        if seat.ticket.fills_level {
+            tokio::task::yield_now().await;
+        }
         Ok(seat)
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Ticket {
     number: u64,
     /// The request is queued; the holder clears this when it is dispatched.
     pub(super) waits: bool,
+    /// Its level has no further seat.
+    pub(super) fills_level: bool,
 }
 
 /// The seats of all levels. `W` wakes a queued request.
@@ -73,7 +75,8 @@ impl<W> Seats<W> {
             true => level.wait(queue, self.step, call)?,
             false => level.seat(queue),
         }
-        Ok(Ticket { level: name, queue, number: self.step, waits })
+        let fills_level = !level.has_seat(spare.saturating_sub(1));
+        Ok(Ticket { level: name, queue, number: self.step, waits, fills_level })
     }
 
     /// Removes a request, executing or queued; returns the requests that this dispatches. `late` means that it
