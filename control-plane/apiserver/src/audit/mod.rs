@@ -246,10 +246,12 @@ impl AuditEvent {
         self.event["annotations"]["authorization.k8s.io/decision"] = decision.into();
     }
 
-    /// Records the annotations of admission plugins.
+    /// Records the annotations of admission plugins. A webhook's patch is part of the request.
     pub(crate) fn annotate(&mut self, annotations: impl IntoIterator<Item = (String, String)>) {
         for (key, value) in annotations {
-            self.event["annotations"][key] = value.into();
+            if self.wants_request() || !key.starts_with(crate::admission::PATCH_ANNOTATION) {
+                self.event["annotations"][key] = value.into();
+            }
         }
     }
 

@@ -181,12 +181,7 @@ impl ApiServer {
             if let Some(mode) = state.impersonation_mode {
                 audit_event.constrained(mode);
             }
-            let shows_patches = audit_event.wants_request();
-            audit_event.annotate(
-                annotations
-                    .into_iter()
-                    .filter(|(key, _)| shows_patches || !key.starts_with(crate::admission::PATCH_ANNOTATION)),
-            );
+            audit_event.annotate(annotations);
         }
         let failure = state.audit_event.as_ref().and(answer.as_ref().err()).cloned();
         let mut answer = answer.unwrap_or_else(|error| match error.code() {
