@@ -14,6 +14,7 @@ use axum::http::Method;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
+use crate::admission::exemption::without_admission;
 use crate::bootstrap_policy::flowcontrol as flows;
 use crate::engine::Change;
 use crate::error::Result;
@@ -34,7 +35,8 @@ impl ApiServer {
         for name in NAMESPACES {
             self.ensure("", "namespaces", "", json!({ "metadata": { "name": name } })).await?;
         }
-        self.reconcile_rbac().await?;
+        // A webhook whose pod waits for this server must not block what a new release adds.
+        without_admission(self.reconcile_rbac().boxed()).await?;
         for (name, value) in
             [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)]
         {
@@ -44,7 +46,7 @@ impl ApiServer {
         let flows = flows::all().map(|(resource, object)| self.ensure(flows::GROUP, resource, "", object));
         let flows: Vec<_> = flows.collect();
         stream::iter(flows).buffer_unordered(CONCURRENCY).map_ok(drop).try_collect::<()>().await?;
-        self.ensure_service_cidr().await?;
+        without_admission(self.ensure_service_cidr().boxed()).await?;
         self.engine.repair_allocations().await?;
         self.ensure_kubernetes_service().await?;
         self.publish_endpoint().await;

@@ -2,6 +2,7 @@
 //! every start reconciles them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_apiserver::auth::Rule;
@@ -138,8 +139,17 @@ async fn a_start_restores_what_is_missing_and_keeps_what_was_added() {
     for (role, key) in protections {
         patch(role, json!({ "metadata": { "annotations": { key: "false" } }, "rules": [own_rule] })).await;
     }
+    let dead = json!({
+        "name": "dead.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "rules": [{ "apiGroups": ["rbac.authorization.k8s.io"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"] }],
+        "clientConfig": { "service": { "namespace": "default", "name": "missing" } },
+    });
+    for kind in ["mutating", "validating"] {
+        let path = format!("/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations");
+        server.post(&path, json!({ "metadata": { "name": "dead" }, "webhooks": [dead] })).await.good();
+    }
 
-    server.api.prepare().await;
+    tokio::time::timeout(Duration::from_secs(120), server.api.prepare()).await.expect("no webhook blocks it");
 
     let restored = get("clusterroles/system:monitoring").await;
     assert_eq!(
