@@ -40,15 +40,14 @@ fn decide(id: &VolumeId, node: Option<&NodeState>, waited: Duration, force_on_ti
     }
 }
 
-/// The time to unmount does not run out while a pod may be writing to the volume.
+/// The time to unmount does not begin while a pod may be writing to the volume.
 fn detach_requests(
     volume: &Volume,
     known: &BTreeMap<String, Instant>,
     now: Instant,
 ) -> BTreeMap<String, Instant> {
-    let since =
-        |node: &String| known.get(node).copied().filter(|_| !volume.placements[node].has_stranded_pod);
-    volume.unneeded_on().map(|node| (node.clone(), since(node).unwrap_or(now))).collect()
+    let unused = volume.unneeded_on().filter(|node| !volume.placements[*node].has_stranded_pod);
+    unused.map(|node| (node.clone(), known.get(node).copied().unwrap_or(now))).collect()
 }
 
 impl AttachDetachController {
@@ -56,9 +55,13 @@ impl AttachDetachController {
     pub(super) fn note_detach_requests(&self, volume: &Volume) -> BTreeMap<String, Instant> {
         let mut all = self.detach_requested.lock();
         let known = all.remove(&volume.id).unwrap_or_default();
-        let requested = detach_requests(volume, &known, Instant::now());
+        let now = Instant::now();
+        let mut requested = detach_requests(volume, &known, now);
         if !requested.is_empty() {
             all.insert(volume.id.clone(), requested.clone());
+        }
+        for node in volume.unneeded_on() {
+            requested.entry(node.clone()).or_insert(now);
         }
         requested
     }
@@ -109,12 +112,12 @@ mod tests {
     fn the_wait_does_not_run_out_under_a_pod_that_has_lost_its_claim() {
         let (node, then) = (|| "n".to_owned(), Instant::now());
         let now = then + MAX_WAIT_FOR_UNMOUNT;
-        for (has_stranded_pod, since) in [(false, then), (true, now)] {
+        for (has_stranded_pod, since) in [(false, Some(&then)), (true, None)] {
             let placement =
                 Placement { has_stranded_pod, attachment: Some(Default::default()), ..Placement::default() };
             let id = VolumeId(ObjectKey::new("d", "v"));
             let volume = Volume { id, is_exclusive: true, placements: [(node(), placement)].into() };
-            assert_eq!(detach_requests(&volume, &[(node(), then)].into(), now)["n"], since);
+            assert_eq!(detach_requests(&volume, &[(node(), then)].into(), now).get("n"), since);
         }
     }
 

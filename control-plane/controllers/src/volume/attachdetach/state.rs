@@ -158,6 +158,9 @@ impl AttachDetachController {
         for (node, placement) in &mut placements {
             placement.node =
                 self.nodes.get(&ObjectKey::new("", node)).as_ref().map(NodeState::of).transpose()?;
+            // Without the PersistentVolume its pods are unknown, and a Ready node may well have one.
+            placement.has_stranded_pod |=
+                volumes.is_empty() && placement.node.as_ref().is_some_and(|node| node.is_ready);
             placement.attachment = self.attachments.get_decoded(&id.attachment_key(node))?;
         }
         Ok(Volume { id, is_exclusive, placements })
