@@ -138,7 +138,7 @@ pub(super) async fn reconcile(
             changed = changed.and(context.modify(&slices.lister, known, update).await.map(drop));
         }
     }
-    let replaced = if created.is_ok() { foreign.as_slice() } else { &[] };
+    let replaced = if created.is_ok() && !service.is_deleting() { foreign.as_slice() } else { &[] };
     let obsolete: Vec<_> = surplus.iter().map(|index| &existing[*index]).chain(replaced).collect();
     for slice in obsolete {
         changed = changed.and(slices.delete(context, slice).await);
