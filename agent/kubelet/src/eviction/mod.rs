@@ -85,15 +85,16 @@ async fn synchronize(
     collector.collect_if_due(context, resources.image_fs.bytes).await;
     // Among only some of the pods, as at the kubelet's start, the wrong one could rank first.
     let knows_all_pods = context.pods.is_complete.load(Ordering::Acquire);
-    // A pod above its own limit may be all that the node suffers from.
-    if storage_limits::enforce(context).await {
+    let is_of_disk =
+        |breach: Breach| !matches!(breach.signal, Signal::MemoryAvailable | Signal::PidAvailable);
+    // A pod above its own limit may be all that a disk suffers from. Memory cannot wait for the walk of its files.
+    let limits_first = breach.is_none_or(is_of_disk);
+    if limits_first && storage_limits::enforce(context).await {
         return Ok(true);
     }
     if let Some(Breach { signal, .. }) = breach {
         let message = format!("Attempting to reclaim {}", resource(signal));
         context.recorder.warning(&context.node_reference(), "EvictionThresholdMet", message);
-        let is_of_disk =
-            |breach: Breach| !matches!(breach.signal, Signal::MemoryAvailable | Signal::PidAvailable);
         if let Some(reclaim) = reclaimer
             && breach.is_some_and(is_of_disk)
         {
@@ -106,10 +107,12 @@ async fn synchronize(
             breach = observe().await?.1;
         }
     }
-    match breach.filter(|_| knows_all_pods) {
-        Some(breach) => Ok(relieve(context, breach, resources.dedicated_image_fs).await),
-        None => Ok(false),
+    if let Some(breach) = breach.filter(|_| knows_all_pods)
+        && relieve(context, breach, resources.dedicated_image_fs).await
+    {
+        return Ok(true);
     }
+    Ok(!limits_first && storage_limits::enforce(context).await)
 }
 
 /// Has the pods that have ended give up their containers, which also hold images, and their logs.

@@ -200,6 +200,16 @@ impl Report<'_> {
             (Some(run), None) if !self.stopped && run.stop.as_ref().is_some_and(|stop| stop.restart) => {
                 (waiting_state(("ContainerCreating", "")), latest)
             }
+            // Nor one with exit code 0, which an init container may have after an OOM kill.
+            (Some(run), None)
+                if !self.stopped
+                    && !self.initialized
+                    && member.role == Role::Init
+                    && run.has_succeeded()
+                    && plan::will_restart(self.pod, member, run) =>
+            {
+                (waiting_state(("PodInitializing", "")), latest)
+            }
             (Some(run), _) => (self.terminated(run), previous),
         };
         let running = latest.filter(|run| run.is_running());
