@@ -46,13 +46,26 @@ pub(super) async fn reconcile(
         }
         Ok(())
     };
+    let report = |endpoints: &Endpoints, reason: &str, error: &Error| {
+        if super::needs_event(error) {
+            context.warning(
+                endpoints,
+                reason,
+                format!("Failed to write Endpoints {}: {error}", service.key()),
+            );
+        }
+    };
     match lister.get_decoded(&service.key())? {
         Some(known)
             if items(&known.subsets) == subsets && known.metadata.labels.as_ref() == Some(&labels) =>
         {
             Ok(())
         }
-        Some(known) => context.modify(lister, &known, update).await.map(drop),
+        Some(known) => context
+            .modify(lister, &known, update)
+            .await
+            .map(drop)
+            .inspect_err(|error| report(&known, "FailedToUpdateEndpoint", error)),
         None => {
             let mut new = Endpoints::default();
             new.metadata.namespace = service.metadata.namespace.clone();
@@ -60,7 +73,9 @@ pub(super) async fn reconcile(
             update(&mut new)?;
             match context.create(lister, &new).await {
                 Err(error) if error.is_namespace_terminating() => Ok(()),
-                created => created.map(drop),
+                created => {
+                    created.map(drop).inspect_err(|error| report(&new, "FailedToCreateEndpoint", error))
+                }
             }
         }
     }

@@ -115,7 +115,7 @@ impl Controller for MirroringController {
         let mut existing = self.slices.of_service(key)?;
         let (source, allowance) = (self.source(key)?, Allowance::new(&self.slices.lister, &key.namespace));
         let report = |error: &Error| {
-            if let Some(source) = &source {
+            if let Some(source) = source.as_ref().filter(|_| super::needs_event(error)) {
                 let message = format!("Error updating Endpoint Slices for Endpoints {key}: {error}");
                 context.warning(source, "FailedToUpdateEndpointSlices", message);
             }
@@ -128,7 +128,7 @@ impl Controller for MirroringController {
                 slice.address_type == desired.address_type && items(&slice.ports) == items(&desired.ports)
             };
             let Some(index) = existing.iter().position(matches) else {
-                created = created.and_then(|()| allowance.take(desired.encode().len()).inspect_err(report));
+                created = created.and_then(|()| allowance.take(desired.encode().len()));
                 if created.is_ok() {
                     created = context.create(&self.slices.lister, &desired).await.map(drop);
                 }

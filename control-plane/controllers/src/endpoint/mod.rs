@@ -200,7 +200,7 @@ impl EndpointSliceController {
         is_primary: bool,
     ) -> Result<(), Error> {
         let report = |error: &Error| {
-            if error.is_forbidden() && !error.is_namespace_terminating() {
+            if needs_event(error) {
                 let message =
                     format!("Error updating Endpoint Slices for Service {}: {error}", service.key());
                 context.warning(service, "FailedToUpdateEndpointSlices", message);
@@ -290,6 +290,14 @@ impl Controller for EndpointSliceController {
         }
         result.map(|()| None)
     }
+}
+
+/// Whether a failed write is more than a race, which the next reconcile settles.
+fn needs_event(error: &Error) -> bool {
+    !(error.is_conflict()
+        || error.is_already_exists()
+        || error.is_not_found()
+        || error.is_namespace_terminating())
 }
 
 #[cfg(test)]

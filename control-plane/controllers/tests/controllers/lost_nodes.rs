@@ -44,6 +44,16 @@ async fn expose(cluster: &Cluster, name: &str, publishes_not_ready: bool) {
         .await;
 }
 
+#[tokio::test]
+async fn endpoints_that_a_dead_webhook_refuses_have_events() {
+    let cluster = Cluster::start().await;
+    guard(&cluster, &["CREATE"], &["endpoints", "endpointslices"]).await;
+    expose(&cluster, "guarded", false).await;
+    for reason in ["FailedToUpdateEndpointSlices", "FailedToCreateEndpoint"] {
+        cluster.until_event("guarded", reason).await;
+    }
+}
+
 async fn until_slice(cluster: &Cluster, service: &str, is: impl Fn(&Value) -> bool) {
     let is = |slice: &Value| slice["metadata"]["labels"]["app"] == service && is(slice);
     cluster.until_all("discovery.k8s.io", "endpointslices", |all| all.iter().any(is)).await;
