@@ -302,7 +302,7 @@ async fn stored_objects_are_pruned_on_read() {
     let mut events = server.watch(&format!("{TRAINS}?watch=1")).await;
     assert_eq!(events.next().await.unwrap()["object"]["spec"]["stops"], pruned);
     let beta = server.get(&format!("{}/a", TRAINS.replace("/v1/", "/v1beta1/"))).await.good();
-    assert_eq!(beta["spec"]["stops"], pruned, "though this version still has the field");
+    assert_eq!(beta["spec"]["stops"][0]["minute"], 5, "this version still has the field");
     let labelled = server
         .patch(&format!("{TRAINS}/a"), "merge-patch+json", r#"{"metadata":{"labels":{"a":"b"}}}"#)
         .await;
