@@ -146,10 +146,10 @@ impl Controller for MirroringController {
             );
         }
         // The old slices serve until their replacements exist.
-        created?;
+        created.inspect_err(report)?;
         for slice in &existing {
             changed = changed.and(self.slices.delete(context, slice).await);
         }
-        changed.map(|()| None)
+        changed.inspect_err(report).map(|()| None)
     }
 }
